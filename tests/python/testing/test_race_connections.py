@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 import contextvars
+import functools
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import redis
 from shared.examples.web_application import serve_in_thread
 from shared.processes import programs
 from shared.timing.waiting import in_background, wait_until
@@ -184,6 +184,17 @@ def test_crash_ends_only_the_greenlets_of_its_caller():
     assert output == "False\n"
 
 
+def test_threads_that_have_the_context_of_another_caller(race, client):
+    """On free-threaded Python, the threads of a pool inherit it from the caller that has started them."""
+    contexts = []
+
+    def pay_in_old_context(amount):
+        contexts.append(contextvars.copy_context())
+        return contexts[0].copy().run(pay, client, amount)
+
+    assert_lost_update(race, pay_in_old_context)
+
+
 def test_threads_of_a_pool(race, client):
     with ThreadPoolExecutor(2) as pool:
         assert_lost_update(race, lambda amount: pool.submit(pay, client, amount).result())
@@ -268,16 +279,6 @@ def test_no_connection_outlives_a_run_that_is_interrupted(race, client, monkeypa
     assert not is_connected(client)
 
 
-def test_no_connection_outlives_a_caller_that_hangs(race, client):
-    def wait_for_ever():
-        with client.lock("lock", wait=None):
-            pass
-
-    with redis.Redis.from_url(race.url) as r, pytest.raises(AssertionError, match="did not end"):
-        race(wait_for_ever, wait_for_ever, setup=lambda: r.set("lock", "foreign"), timeout=0.5)
-    assert not is_connected(client)
-
-
 def test_client_that_a_caller_closes_has_no_connection(race):
     def read():
         with redislock.Client(timeout=LONG) as client:
@@ -318,24 +319,46 @@ def test_client_of_another_server_keeps_its_one_connection(race, server, api):
     race.run(other.close if api == "blocking" else other.aclose)
 
 
-@pytest.mark.filterwarnings("ignore:race. ")  # only the first run has the call
-@pytest.mark.parametrize("api", ["blocking", "asyncio"])
-def test_call_in_the_background_can_finish_after_its_run(race, client, async_client, api):
-    """The call waits for a lock in vain, so that it is in progress when its caller returns."""
-    calls = []
+@pytest.fixture
+def wait_in_background(race, client, async_client):
+    """Provide a function that makes a call outlast its run, and returns its result or raises its error.
 
-    async def start_call():
+    The call waits for the loss of a lock. It sends no requests, which would count as those of a caller.
+    """
+
+    def wait_in_background(api, seconds):
         shared = client if api == "blocking" else async_client
-        if not calls:
-            acquire = shared.lock("lock", wait=0.1).acquire
-            calls.append(in_background(acquire) if api == "blocking" else asyncio.create_task(acquire()))
-            await asyncio.to_thread(wait_until, lambda: calls[0].done() or is_connected(shared))
-        r.get("ann")
+        held = race.run(shared.lock("lock", lease=10 * LONG).acquire)
+        calls = []
 
-    with redis.Redis.from_url(race.url) as r:
-        race(start_call, start_call, setup=lambda: r.set("lock", 1), check=lambda *_: True, **ONE_RUN)
-    wait_until(calls[0].done)
-    assert not calls[0].result()
+        async def start_call():
+            if not calls:
+                wait = functools.partial(held.lost.wait, seconds)
+                calls.append(in_background(wait) if api == "blocking" else asyncio.create_task(wait()))
+                await asyncio.sleep(0.05)
+            await async_client.balance("ann")
+
+        race(start_call, start_call, **ONE_RUN)
+        wait_until(calls[0].done)
+        return calls[0].result()
+
+    return wait_in_background
+
+
+@pytest.mark.parametrize("api", ["blocking", "asyncio"])
+def test_short_call_in_the_background_can_finish_after_its_run(wait_in_background, api):
+    assert wait_in_background(api, 0.2) is False
+
+
+@pytest.mark.ci
+def test_long_call_in_the_background_does_not_keep_its_connection(wait_in_background):
+    with pytest.raises(redislock.ClosedError):
+        wait_in_background("asyncio", LONG)
+
+
+def test_credentials_are_fetched_for_the_first_connection(race):
+    with redislock.Client(timeout=LONG, credentials=lambda: ("default", "any")) as client:
+        race(*[lambda: client.balance("ann")] * 2, **ONE_RUN)
 
 
 @pytest.mark.ci
