@@ -59,8 +59,12 @@ def test_functions_of_the_module(race):
     assert_lost_update(race, lambda amount: pay(redislock, amount))
 
 
-def test_blocking_client(race, client):
-    assert_lost_update(race, lambda amount: pay(client, amount))
+@pytest.mark.parametrize("waiter", ["thread", "gevent"])
+def test_blocking_client(race, waiter):
+    if waiter == "gevent":
+        programs.skip_without("gevent")
+    with redislock.Client(timeout=LONG, waiter=waiter) as client:
+        assert_lost_update(race, lambda amount: pay(client, amount))
 
 
 @pytest.mark.parametrize("is_used_by_setup", [False, True])
@@ -250,20 +254,28 @@ def is_connected(client):
     return client.stats().connections > 0
 
 
-@pytest.mark.parametrize("api", ["blocking", "asyncio", "gevent"])
+@pytest.mark.parametrize("api", ["blocking", "asyncio"])
 def test_no_connection_outlives_its_run(race, client, async_client, api):
-    if api == "gevent":
-        programs.skip_without("gevent")
-    with redislock.Client(timeout=LONG, waiter="gevent") as gevent_client:
-        shared = {"blocking": client, "asyncio": async_client, "gevent": gevent_client}[api]
+    shared = client if api == "blocking" else async_client
 
-        def await_no_connection():
-            wait_until(lambda: not is_connected(shared))
+    def await_no_connection():
+        wait_until(lambda: not is_connected(shared))
 
-        callers = [lambda: shared.balance("ann")] * 2
-        with pytest.raises(AssertionError, match="check returned False"):
-            race(*callers, setup=await_no_connection, check=lambda *_: False, **ONE_RUN)
-        await_no_connection()
+    callers = [lambda: shared.balance("ann")] * 2
+    with pytest.raises(AssertionError, match="check returned False"):
+        race(*callers, setup=await_no_connection, check=lambda *_: False, **ONE_RUN)
+    await_no_connection()
+
+
+def test_no_connection_is_left_to_the_hub_of_an_idle_thread(race):
+    """Only a gevent hub that runs can close a connection. Here, it never runs again after the search."""
+    gevent = pytest.importorskip("gevent")
+    with redislock.Client(timeout=LONG, waiter="gevent") as client:
+        with ThreadPoolExecutor(1) as pool:
+            race(*[lambda: pool.submit(client.balance, "ann").result()] * 2, **ONE_RUN)
+            hub = pool.submit(gevent.get_hub).result()
+        wait_until(lambda: hub.dead)
+    assert not is_connected(client)
 
 
 def test_no_connection_outlives_a_run_that_is_interrupted(race, client, monkeypatch):

@@ -123,6 +123,9 @@ def _wrap_for_threads(run_in_thread: Callable[..., Any], copies: _Copies) -> Cal
 
 
 def _wrap_for_greenlets(waiter_of_hub: Callable[..., Any], copies: _Copies) -> Callable[..., Any]:
+    if threading.get_ident() == find_unpatched("get_ident")():
+        return waiter_of_hub  # the callers are real threads, and the hub of each has its own connections
+
     def find(shared: BlockingWaiter) -> Any:
         def run(operation: Operation) -> Any:
             with copies.use(shared, operation) as waiter:
