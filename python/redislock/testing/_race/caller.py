@@ -23,6 +23,7 @@ from redislock.testing._race.model import Outcome
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from contextvars import Context
     from types import FrameType
 
 _LIBRARIES: Final = (*(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")), "<frozen")
@@ -124,7 +125,8 @@ def current_caller() -> Caller | None:
     getcurrent = getattr(sys.modules.get("gevent"), "getcurrent", None)
     greenlet = getcurrent() if getcurrent else None
     while (reference := getattr(greenlet, "spawning_greenlet", None)) and (greenlet := reference()):
-        if greenlet.gr_context and (caller := greenlet.gr_context.get(_running)):
+        context: Context | None = greenlet.gr_context
+        if context and (caller := context.get(_running)):
             return caller
     return None
 
