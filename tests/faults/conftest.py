@@ -8,8 +8,11 @@ from pathlib import Path
 
 import pytest
 import redis
+from shared.cluster.pods import Pods
 from shared.locks.native_locks import Locker
+from shared.network.host_names import HostNames, compile_resolver
 from shared.network.proxy import Proxy
+from shared.processes.application import Application
 from shared.servers.passwords import EVERYTHING, SECRET
 from shared.timing.clocks import Clock
 from shared.timing.waiting import wait_until
@@ -92,6 +95,30 @@ def set_clock(clock, server_with_clock):
             wait_until(lambda: abs(clock_offset() - seconds) < 0.2)
 
         yield set_offset
+
+
+@pytest.fixture(scope="session")
+def resolver(tmp_path_factory):
+    return compile_resolver(tmp_path_factory.mktemp("resolver"))
+
+
+@pytest.fixture
+def host_names(resolver, tmp_path):
+    """Host names whose addresses the test sets. Mark its tests with `clocks.needs_shims`."""
+    return HostNames(resolver, tmp_path)
+
+
+@pytest.fixture
+def application(host_names):
+    """Another process, whose clients resolve `host_names`."""
+    return Application(**host_names.variables)
+
+
+@pytest.fixture
+def pods():
+    """Starts nodes of clusters at different loopback addresses, which needs Linux."""
+    with Pods() as started:
+        yield started
 
 
 @pytest.fixture

@@ -1,0 +1,154 @@
+"""Nodes of clusters as in Kubernetes: all have the same port, but each has an address of its own.
+
+A node keeps its files when it is killed, and can start again at another address. Linux has all addresses
+127.0.0.x on its loopback interface.
+"""
+
+import itertools
+import re
+import secrets
+
+from shared.timing.waiting import wait_until
+
+from redislock._servers.cluster import _SETTINGS, _SLOTS, _Node
+from redislock._servers.group import BUS_OFFSET, _reserve_ports, read_info
+from redislock._servers.redis import find_server, send_command
+
+_UNUSED_HOST = "127.0.0.254"
+_DURABLE = {"appendonly": "yes", "appendfsync": "always"}
+
+
+class Pod(_Node):
+    """A node with this id and address. `layout` has the lines of its first file `nodes.conf`."""
+
+    def __init__(self, node_id, host, port, layout, config):
+        settings = {**_SETTINGS, **_DURABLE, "bind": host, "cluster-announce-ip": host}
+        super().__init__(layout, port=port, config=settings | config, program=find_server())
+        self.id = node_id
+        self.host = host
+
+    @property
+    def address(self):
+        """The host and the port, as in a URL."""
+        return f"{self.host}:{self.port}"
+
+    def run(self, command):
+        """Return the reply to a command."""
+        return send_command(self.socket, command, timeout=30)
+
+    def calls_of(self, command):
+        """Return how often a command, such as "cluster|slots", has arrived since the start."""
+        line = read_info(self, "INFO commandstats").get(f"cmdstat_{command}", "")
+        return sum(int(number) for number in re.findall(r"(?:^|rejected_)calls=(\d+)", line))
+
+    def masters(self):
+        """Return the ids of the masters in this node's reply to CLUSTER SLOTS."""
+        return {master[2] for _, _, master, *_ in self.run("CLUSTER SLOTS")}
+
+    def replicas(self):
+        """Return the ids of the replicas in this reply."""
+        return {replica[2] for slots in self.run("CLUSTER SLOTS") for replica in slots[3:]}
+
+    def reaches(self, other):
+        """Return whether this node is connected to another one, and does not suspect that it has failed."""
+        line = rf"(?m)^{other.id} {other.address}@(?!.*fail).* connected"
+        return re.search(line, self.run("CLUSTER NODES")) is not None
+
+    def wait_until_ready(self):
+        """Wait until the node accepts requests. A master refuses them for 2 s after its start."""
+        wait_until(lambda: read_info(self, "CLUSTER INFO")["cluster_state"] == "ok")
+
+    def meet(self, other):
+        """Tell this node the address of another one."""
+        assert self.run(f"CLUSTER MEET {other.host} {other.port}") == "OK"
+
+    def take_over(self):
+        """Let this replica become the master, without asking any other node."""
+        assert self.run("CLUSTER FAILOVER TAKEOVER") == "OK"
+        self.wait_until_ready()
+
+    def move_to(self, host):
+        """Give this node another address. It must not be running."""
+        self.host = host
+        with (self._folder / "conf").open("a", encoding="ascii") as file:
+            file.write(f"bind {host}\ncluster-announce-ip {host}\n")
+
+    def lose_address_of(self, other):
+        """Keep this node from connecting to another one. It must not be running."""
+        file = self._folder / "nodes.conf"
+        layout = file.read_text(encoding="ascii")
+        file.write_text(re.sub(rf"(?m)^{other.id} [\d.]+", f"{other.id} {_UNUSED_HOST}", layout), "ascii")
+
+
+class Pods:
+    """Starts nodes, and stops them at the end of the `with` block."""
+
+    def __init__(self):
+        [self.port] = _reserve_ports(1, self)
+        self._hosts = (f"127.0.0.{number}" for number in itertools.count(2))
+        self._started = []
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for each in self._started:
+            each.kill()
+            each.stop()
+
+    def new_host(self):
+        """Return an address that no node has had."""
+        return next(self._hosts)
+
+    def start_cluster(self, masters=1, replicas=0, config=None):
+        """Return the masters of a new cluster, followed by the `replicas` replicas of the first master."""
+        hosts = {secrets.token_hex(20): self.new_host() for _ in range(masters + replicas)}
+        nodes = [
+            self._start(node_id, host, self._layout(hosts, masters, node_id), config)
+            for node_id, host in hosts.items()
+        ]
+        wait_until_healthy(nodes, replicas=nodes[masters:])
+        return nodes
+
+    def add_replica(self, master, config=None):
+        """Start a node, and return it when it is listed as a replica of `master`."""
+        node_id, host = secrets.token_hex(20), self.new_host()
+        layout = [f"{node_id} {host}:{self.port}@{self.port + BUS_OFFSET} myself,master - 0 0 0 connected"]
+        replica = self._start(node_id, host, layout, config)
+        replica.meet(master)
+        wait_until(lambda: replica.run(f"CLUSTER REPLICATE {master.id}") == "OK")
+        wait_until_healthy([master, replica], replicas=[replica])
+        return replica
+
+    def _start(self, node_id, host, layout, config):
+        self._started.append(Pod(node_id, host, self.port, list(layout), config or {}))
+        return self._started[-1].start()
+
+    def _layout(self, hosts, masters, own_id):
+        """Yield the lines of `nodes.conf` for a cluster with these hosts, by id."""
+        for index, (node_id, host) in enumerate(hosts.items()):
+            start = f"{node_id} {host}:{self.port}@{self.port + BUS_OFFSET} {'myself,' * (node_id == own_id)}"
+            if index < masters:
+                slots = f"{_SLOTS * index // masters}-{_SLOTS * (index + 1) // masters - 1}"
+                yield f"{start}master - 0 0 {index + 1} connected {slots}"
+            else:
+                yield f"{start}slave {next(iter(hosts))} 0 0 1 connected"
+        yield f"vars currentEpoch {masters} lastVoteEpoch 0"
+
+
+def wait_until_healthy(nodes, replicas=()):
+    """Wait until all nodes accept requests, reach each other, and list these replicas, which are in sync."""
+    for node, other in itertools.permutations(nodes, 2):
+        wait_until(lambda node=node, other=other: node.reaches(other))
+    for node in nodes:
+        node.wait_until_ready()
+        wait_until(lambda node=node: {each.id for each in replicas} <= node.replicas())
+    for each in replicas:
+        wait_until(lambda each=each: read_info(each, "INFO replication")["master_link_status"] == "up")
+
+
+def remove(node, others):
+    """Remove a replica as `redis-cli --cluster del-node` does. It keeps running, as an empty master."""
+    for each in others:
+        assert each.run(f"CLUSTER FORGET {node.id}") == "OK"
+    assert node.run("CLUSTER RESET SOFT") == "OK"
