@@ -23,13 +23,14 @@ enum class scheme : std::uint8_t { tcp, tls, unix_socket, memory };
 
 /// TLS settings. The names follow redis-py's `ssl_*` arguments.
 struct tls_options {
-    std::string ca_certs;        ///< file with trusted certificates; empty: those of the system
-    std::string ca_path;         ///< folder with trusted certificates
-    std::string certfile;        ///< client certificate
-    std::string keyfile;         ///< private key of the client certificate
-    bool verify_peer = true;     ///< verify the certificate chain
-    bool check_hostname = true;  ///< verify the host name in the certificate
-    std::string server_name;     ///< the host name to expect there; empty: the host
+    std::string ca_certs;                  ///< file with trusted certificates; empty: those of the system
+    std::string ca_path;                   ///< folder with trusted certificates
+    std::string certfile;                  ///< client certificate
+    std::string keyfile;                   ///< private key of the client certificate
+    bool verify_peer = true;               ///< verify the certificate chain
+    bool check_hostname = true;            ///< verify the host name in the certificate
+    std::string server_name;               ///< the host name to expect there; empty: the host
+    std::vector<std::string> other_names;  ///< host names that are also accepted if the host is an IP address
 
     bool operator==(const tls_options&) const = default;
 };

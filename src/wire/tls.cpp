@@ -228,6 +228,35 @@ bool is_address(const std::string& host) {
     return parsed != nullptr;
 }
 
+bool is_valid_for(X509* certificate, const std::string& name) {
+    const unsigned flags = X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
+    return !is_address(name) && X509_check_host(certificate, name.data(), name.size(), flags, nullptr) == 1;
+}
+
+// OpenSSL calls this for each fault that it finds in a certificate, and continues its checks if the result is
+// 1. Only a wrong name is accepted, and only if the certificate has one of `tls_options::other_names`.
+int accept_other_names(int is_valid, X509_STORE_CTX* store) {
+    const int fault = X509_STORE_CTX_get_error(store);
+    const bool is_mismatch = fault == X509_V_ERR_IP_ADDRESS_MISMATCH || fault == X509_V_ERR_HOSTNAME_MISMATCH;
+    if (is_valid == 1 || !is_mismatch) return is_valid;
+    const auto* ssl =
+        static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
+    const auto* tls = static_cast<const tls_options*>(SSL_get_app_data(ssl));
+    for (const auto& name : tls->other_names) {
+        if (!is_valid_for(X509_STORE_CTX_get0_cert(store), name)) continue;
+        X509_STORE_CTX_set_error(store, X509_V_OK);
+        return 1;
+    }
+    return 0;
+}
+
+void allow_other_names(SSL* ssl, const options& settings) {
+    if (settings.tls.other_names.empty() || !is_address(settings.host)) return;
+    // NOLINTNEXTLINE(cppcoreguidelines-pro-type-const-cast): OpenSSL only stores the pointer
+    SSL_set_app_data(ssl, const_cast<tls_options*>(&settings.tls));
+    SSL_set_verify(ssl, SSL_get_verify_mode(ssl), accept_other_names);
+}
+
 }  // namespace
 
 result<std::shared_ptr<tls_context>> tls_context::make(const options& settings) {
@@ -268,6 +297,7 @@ result<done> tls_context::begin(redisContext& context, const options& settings) 
         SSL_free(ssl);
         return {errc::connection_failed, "TLS cannot check the host name '" + host + "'"};
     }
+    allow_other_names(ssl, settings);
     context.privdata = ssl;
     if (redisInitiateSSL(&context, ssl) != REDIS_OK) {
         // A fast server may already have rejected the handshake during this call.

@@ -27,7 +27,7 @@ public:
     tls_context& operator=(const tls_context&) = delete;
 
     /// Starts TLS on a connected, non-blocking context. Later reads and writes continue the handshake. The
-    /// context owns the TLS session.
+    /// context owns the TLS session. `settings` must exist until the handshake has ended.
     result<done> begin(redisContext& context, const options& settings);
 
 private:

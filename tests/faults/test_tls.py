@@ -13,9 +13,17 @@ import redis
 from shared.clients.balance_changes import CHANGES, SHORT_TIMEOUT, change, check_all_raise
 from shared.clients.stalled_server import confirm_during_stall, wait_until_all_are_confirmed
 from shared.cluster.server_changes import resume
+from shared.network.certificates import (
+    make_authorities,
+    make_certificate,
+    make_key,
+    needs_tls,
+    openssl,
+    sign,
+    tls_settings,
+)
 from shared.network.proxy import Proxy
 from shared.network.sigpipe import check_sigpipe
-from shared.processes.programs import run, run_tool
 from shared.timing.waiting import at_most, wait_until
 
 import redislock
@@ -24,42 +32,16 @@ from redislock import ConfigurationError, OutcomeUnknownError, _core
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import ServerError, TemporaryServer, check_port, send_command
 
-pytestmark = [
-    pytest.mark.skipif(not redislock.build_info()["tls"], reason="this build of redislock lacks TLS"),
-    pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl command to make certificates"),
-]
+pytestmark = needs_tls
 
 SECRET = "correct-horse-battery"
-
-
-def openssl(folder, arguments):
-    run_tool("openssl", *arguments.split(), cwd=folder)
-
-
-def make_key(folder, name, arguments):
-    key = f"-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key"
-    openssl(folder, f"req {key} -subj /CN={name} {arguments}")
-
-
-def make_certificate(folder, name, names, *, days=30, signer="ca"):
-    make_key(folder, name, f"-out {name}.csr")
-    (folder / f"{name}.ext").write_text(f"subjectAltName={names}\n", encoding="ascii")
-    sign(folder, name, f"{name}.crt", signer, days)
-
-
-def sign(folder, request, certificate, signer, days=30):
-    signature = f"-CA {signer}.crt -CAkey {signer}.key -CAcreateserial -days {days}"
-    openssl(folder, f"x509 -req -in {request}.csr {signature} -extfile {request}.ext -out {certificate}")
 
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory):
     """A folder with a certificate authority, and valid and invalid certificates."""
-    if "LibreSSL" in run(["openssl", "version"], sanitized=True, LD_PRELOAD=None).stdout:
-        pytest.skip("the command openssl is LibreSSL, as on macOS; the certificates need OpenSSL's options")
     folder = tmp_path_factory.mktemp("certificates")
-    for authority in ("ca", "unknown"):
-        make_key(folder, authority, f"-x509 -days 30 -out {authority}.crt")
+    make_authorities(folder)
     make_certificate(folder, "good", "DNS:localhost,IP:127.0.0.1")
     make_certificate(folder, "named", "DNS:localhost")
     make_certificate(folder, "other", "DNS:example.org,IP:192.0.2.1")
@@ -69,16 +51,6 @@ def certificates(tmp_path_factory):
     make_certificate(folder, "client", "DNS:client")
     sign(folder, "good", "good-of-unknown.crt", "unknown")
     return folder
-
-
-def tls_settings(certificates, name):
-    """Return the settings of a server with this certificate."""
-    return {
-        "tls-cert-file": str(certificates / f"{name}.crt"),
-        "tls-key-file": str(certificates / f"{name}.key"),
-        "tls-ca-cert-file": str(certificates / "ca.crt"),
-        "tls-auth-clients": "no",
-    }
 
 
 @pytest.fixture(scope="module")
@@ -177,6 +149,17 @@ def test_sentinels_have_their_own_authority(serve, connect, certificates, user):
         assert client.balance(user) is None
     with pytest.raises(redislock.ConnectionError, match="certificate"):
         connect(url, ssl_ca_certs=certificates / "ca.crt", **options).balance(user)
+
+
+def test_master_behind_sentinels_needs_its_own_name(serve, connect, certificates):
+    """Only the nodes of a cluster may have a certificate for a host name of the URL."""
+    monitor = (f"monitor shop 127.0.0.1 {serve('named')} 1", f"auth-pass shop {SECRET}")
+    port = serve("good", sentinel=monitor, **{"tls-replication": "yes"})
+    url = f"rediss+sentinel://:{SECRET}@localhost:{port}/shop"
+    client = connect(url, ssl_ca_certs=certificates / "ca.crt", sentinel_password=SECRET, timeout=1)
+    with pytest.raises(redislock.TimeoutError):
+        client.balance("alice")
+    wait_until(lambda: "mismatch" in client.health().error)
 
 
 def test_checks_can_be_disabled_individually(serve, connect, certificates, user):

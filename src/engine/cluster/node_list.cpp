@@ -11,6 +11,7 @@ node& node_list::at(const wire::server_address& address) {
     endpoint own = common_;
     own.settings = common_.settings.for_server(address);
     own.settings.tls.server_name = name_in_certificate(address.host);
+    own.settings.tls.other_names = other_names_in_certificate(address.host);
     own.router = &router_;
     if (!nodes_.empty())
         own.outage = std::make_shared<engine::outage>(common_.outage->counts);  // the others may be available
@@ -52,6 +53,16 @@ std::string node_list::name_in_certificate(const std::string& host) {
         if (contains(known_node.server.endpoint().addresses, host)) return known_node.address.host;
     }
     return host;
+}
+
+// A node of a cluster can get an address that the URL's names did not have when they were last resolved.
+std::vector<std::string> node_list::other_names_in_certificate(const std::string& host) const {
+    if (common_.settings.deployment == wire::deployment::sentinel) return {};
+    std::vector<std::string> url_hosts;
+    url_hosts.reserve(common_.settings.servers.size());
+    for (const auto& server : common_.settings.servers) url_hosts.push_back(server.host);
+    if (contains(url_hosts, host)) return {};
+    return url_hosts;
 }
 
 }  // namespace redislock::engine

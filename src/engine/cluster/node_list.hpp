@@ -50,6 +50,7 @@ public:
 
 private:
     std::string name_in_certificate(const std::string& host);
+    std::vector<std::string> other_names_in_certificate(const std::string& host) const;
 
     engine::loop& loop_;
     const endpoint& common_;
