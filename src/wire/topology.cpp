@@ -17,12 +17,13 @@ std::optional<std::uint16_t> parse_bounded(std::string_view text, std::int64_t m
 
 // A server is listed as [host, port, node id, metadata]. The host is null, "" or "?" if the server does not
 // know its own address.
-std::optional<server_address> read_server(const reply& server) {
+std::optional<listed_node> read_server(const reply& server) {
     if (server.items.size() < 2 || server.items[1].integer < 1 || server.items[1].integer > 65535)
         return std::nullopt;
     const std::string& host = server.items[0].text;
-    return server_address{host == "?" ? std::string{} : host,
-                          static_cast<std::uint16_t>(server.items[1].integer)};
+    const auto port = static_cast<std::uint16_t>(server.items[1].integer);
+    return listed_node{.address = {host == "?" ? std::string{} : host, port},
+                       .id = server.items.size() > 2 ? server.items[2].text : std::string{}};
 }
 
 // Reads "SLOT HOST:PORT".

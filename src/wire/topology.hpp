@@ -27,12 +27,20 @@ std::string to_text(const server_address& address);
 /// Reads "host:port"; the port follows the last colon.
 std::optional<server_address> parse_address(std::string_view text);
 
+/// A node in the reply to CLUSTER SLOTS.
+struct listed_node {
+    server_address address;
+    std::string id;  ///< it stays the same when the address changes; empty if the reply has none
+
+    bool operator==(const listed_node&) const = default;
+};
+
 /// A range of hash slots, and the servers that hold it.
 struct slot_range {
     std::uint16_t first = 0;
     std::uint16_t last = 0;
-    server_address master;
-    std::vector<server_address> replicas;
+    listed_node master;
+    std::vector<listed_node> replicas;
 };
 
 /// Reads the reply to CLUSTER SLOTS.

@@ -141,9 +141,6 @@ class ClusterOperator(Operator):
         )
         self.perform("If the replica does not take over", last=2)
         self.perform(title, first=int(first), last=int(last))
-        if role == "replica":  # the guide's restart for a cluster with one master
-            self.kill_relays()
-            self.start_relays()
         self._replace_lost_machine(survivor)
 
     def wait_for_files_of_replica(self):

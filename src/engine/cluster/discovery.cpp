@@ -15,6 +15,11 @@ constexpr nanos role_pause = 200 * millisecond;  // between questions to the rep
 // After this time, ask for the topology again: a node that was not its replica may have got the slots.
 constexpr nanos max_time_for_roles = 5 * second;
 
+result<std::vector<wire::slot_range>> slots_in(const pending_request& answered) {
+    if (answered.failure) return *answered.failure;
+    return wire::parse_slots(answered.replies[0]);
+}
+
 }  // namespace
 
 void discovery::start() {
@@ -66,7 +71,7 @@ void discovery::begin_round() {
     if (successor != nullptr) {
         wire::commands role;
         role.add("ROLE");
-        asks_role_ = true;
+        subject_ = subject::role;
         ask(*successor, std::move(role));
         loop_.timers().arm(*this, loop_.now() + role_pause);
         return;
@@ -74,6 +79,8 @@ void discovery::begin_round() {
     if (readings_.empty()) last_start_ = loop_.now();
     timed_out_ = false;
     asks_again_ = false;
+    failed_.clear();
+    without_slots_.clear();
     sources_ = listener_.start_round();
     std::reverse(sources_.begin(), sources_.end());
     if (!sources_.empty()) ask_next();
@@ -111,10 +118,11 @@ void discovery::give_up() {
     for (const auto& question : std::exchange(open_, {})) {
         condition = question.server->shared().condition(*question.request);
         question.request->listener = nullptr;
+        if (subject_ == subject::topology) failed_.push_back(question.server);
         // If another Sentinel has answered, this one may only be slower, and keeps its connection.
         question.server->shared().abandon(*question.request, answers_.empty());
     }
-    if (std::exchange(asks_role_, false)) start();
+    if (std::exchange(subject_, subject::topology) != subject::topology) start();
     else on_failure({errc::timed_out, condition});
 }
 
@@ -125,28 +133,52 @@ void discovery::on_complete(pending_request& request) {
     const open_question answered = std::move(*found);
     open_.erase(found);
     if (open_.empty()) cancel_timer();
-    if (std::exchange(asks_role_, false)) on_role(*answered.server, request);
+    const subject asked = std::exchange(subject_, subject::topology);
+    if (asked == subject::role) on_role(*answered.server, request);
+    else if (asked == subject::successor_slots) on_successor_slots(*answered.server, request);
+    else if (service_.empty()) on_slots(*answered.server, request);
     else if (request.failure) on_failure(*request.failure);
-    else if (service_.empty()) on_slots(*answered.server, request.replies[0]);
     else on_service(*answered.server, request.replies);
 }
 
+// A replica that was removed from its cluster is a master, too. But it knows no slots.
 void discovery::on_role(server_backend& server, const pending_request& request) {
     const bool is_master =
         !request.failure && !request.replies[0].items.empty() && request.replies[0].items[0].text == "master";
-    if (is_master) {
-        unchanged_ = 0;
-        listener_.on_promoted(server);
+    if (!is_master) {
+        pause_between_roles();
+        return;
     }
+    subject_ = subject::successor_slots;
+    ask_topology(server);
+    loop_.timers().arm(*this, loop_.now() + answer_timeout);
+}
+
+void discovery::on_successor_slots(server_backend& server, const pending_request& request) {
+    const auto ranges = slots_in(request);
+    if (ranges && ranges->empty()) {
+        listener_.on_no_slots(server);
+    } else if (ranges) {
+        unchanged_ = 0;
+        listener_.on_promoted(server, *ranges);
+    }
+    pause_between_roles();
+}
+
+void discovery::pause_between_roles() {
     const nanos pause = role_pause / 2 + static_cast<nanos>(loop_.random().below(role_pause));
     loop_.timers().arm(*this, loop_.now() + pause);
 }
 
-void discovery::on_slots(server_backend& source, const wire::reply& reply) {
-    const auto ranges = wire::parse_slots(reply);
+void discovery::on_slots(server_backend& source, const pending_request& request) {
+    const auto ranges = slots_in(request);
     if (!ranges) {
+        failed_.push_back(&source);
         on_failure(ranges.error());
     } else if (ranges->empty()) {
+        failed_.push_back(&source);
+        without_slots_.push_back(&source);
+        listener_.on_no_slots(source);
         on_failure({errc::connection_failed, source.name() + " is a cluster node without slots"});
     } else if (const auto answer = listener_.on_topology(source, *ranges);
                answer == topology_answer::outdated && !readings_.empty()) {

@@ -44,11 +44,13 @@ public:
     virtual std::vector<server_backend*> start_round() = 0;
     /// A replica of a master that has failed; null if there is none.
     virtual server_backend* possible_successor() = 0;
-    /// This replica has become the master.
-    virtual void on_promoted(server_backend& successor) = 0;
+    /// This replica has become the master. `ranges` is its answer to CLUSTER SLOTS.
+    virtual void on_promoted(server_backend& successor, const std::vector<wire::slot_range>& ranges) = 0;
     /// The node `source` has answered.
     virtual topology_answer on_topology(server_backend& source,
                                         const std::vector<wire::slot_range>& ranges) = 0;
+    /// The node `source` knows no slots, for example because it was removed from its cluster.
+    virtual void on_no_slots(server_backend& source) = 0;
     /// No Sentinel has a newer answer than `source`. Returns whether the master has changed.
     virtual bool on_service(server_backend& source, const wire::monitored_service& service) = 0;
     /// False if requests wait for a server that is not known yet.
@@ -76,8 +78,17 @@ public:
     std::shared_ptr<const topology_reading> read_topology();
     /// Why the last server did not answer; empty if it did.
     const std::string& last_error() const noexcept { return last_error_; }
+    /// Whether this node was asked in the present round, and has not answered with any slots.
+    bool has_failed(const server_backend& server) const { return contains(failed_, &server); }
+    /// Whether this node has answered in the present round that it knows no slots.
+    bool knows_no_slots(const server_backend& server) const { return contains(without_slots_, &server); }
 
 private:
+    enum class subject : std::uint8_t {
+        topology,
+        role,             ///< of a possible successor
+        successor_slots,  ///< whether the possible successor, which is a master, knows any slots
+    };
     struct open_question {
         server_backend* server;
         request_ptr request;
@@ -91,7 +102,9 @@ private:
     void ask(server_backend& server, wire::commands question);
     void give_up();
     void on_role(server_backend& server, const pending_request& request);
-    void on_slots(server_backend& source, const wire::reply& reply);
+    void on_successor_slots(server_backend& server, const pending_request& request);
+    void pause_between_roles();
+    void on_slots(server_backend& source, const pending_request& request);
     void on_service(server_backend& source, std::span<const wire::reply> replies);
     void use_newest_answer();
     void on_failure(const error& reason);
@@ -104,13 +117,15 @@ private:
     const std::string service_;
     std::vector<server_backend*> sources_;  // to be asked in this round, the next one last
     std::vector<open_question> open_;       // those without an answer
-    bool asks_role_ = false;                // the open question is ROLE
+    subject subject_ = subject::topology;   // of the open questions
     bool asks_again_ = false;               // there will be another round after this one
     std::uint32_t unchanged_ = 0;           // answers in a row that changed nothing
     nanos last_start_ = -second;
     std::string last_error_;
-    bool timed_out_ = false;                // a server in this round did not answer in time
-    std::vector<sentinel_answer> answers_;  // of the Sentinels, in this round
+    bool timed_out_ = false;                            // a server in this round did not answer in time
+    std::vector<sentinel_answer> answers_;              // of the Sentinels, in this round
+    std::vector<const server_backend*> failed_;         // see `has_failed`
+    std::vector<const server_backend*> without_slots_;  // see `knows_no_slots`
     std::vector<std::shared_ptr<topology_reading>> readings_;       // they end with this round
     std::vector<std::shared_ptr<topology_reading>> next_readings_;  // they need a new round
 };

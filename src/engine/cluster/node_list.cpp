@@ -47,6 +47,49 @@ node* node_list::find(const endpoint& server) noexcept {
     return nullptr;
 }
 
+// A node that was removed from its cluster serves no slot. After any other CLUSTERDOWN, the connection is
+// worth keeping, because DNS can be down, too.
+bool node_list::may_have_lost_name(const endpoint& source, const wire::refusal& refusal) {
+    if (refusal.kind == wire::refusal::kind::unavailable)
+        return refusal.text.ends_with("CLUSTERDOWN Hash slot not served");  // EXEC puts other text before it
+    return resolve(source, refusal.address) == find(source)->address;
+}
+
+// If a master and its replica have the same host name, they are one `node`, which gets the master's id.
+void node_list::update_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges) {
+    for (const auto& range : ranges) {
+        for (const auto& replica : range.replicas) named_by(source, replica.address).id = replica.id;
+        named_by(source, range.master.address).id = range.master.id;
+    }
+}
+
+// A replica that the answer omits is forgotten, because it may have been removed, and may become the master
+// of another cluster with the same id. The exception is `source`: a replica omits itself after a restart.
+void node_list::update_replica_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges) {
+    const node& answering = *find(source);
+    for (const auto& range : ranges) {
+        node& master = named_by(source, range.master.address);
+        const bool keeps_source = &answering != &master && contains(master.replica_ids, answering.id);
+        master.replica_ids.clear();
+        if (keeps_source) master.replica_ids.push_back(answering.id);
+        for (const auto& replica : range.replicas) {
+            if (!replica.id.empty()) master.replica_ids.push_back(replica.id);
+        }
+        if (!range.replicas.empty()) ever_replicated_.insert(master.id);
+    }
+    for (node& known_node : nodes_) {
+        if (!known_node.is_master) known_node.replica_ids.clear();
+    }
+}
+
+// A replica may have replaced `master` while the client was idle. After a restart, a former master does not
+// know that. But it lists a replica only when one has followed it again.
+bool node_list::may_take_over(const wire::slot_range& claim, const node& master) const {
+    if (contains(master.replica_ids, claim.master.id)) return true;
+    if (master.id.empty() || claim.master.id != master.id) return false;
+    return !claim.replicas.empty() || !ever_replicated_.contains(master.id);
+}
+
 // Certificates may contain only names, so a name with this address is expected if the user has given one.
 std::string node_list::name_in_certificate(const std::string& host) {
     for (node& known_node : nodes_) {

@@ -3,6 +3,8 @@
 
 #include <algorithm>
 #include <deque>
+#include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -19,12 +21,24 @@ bool contains(const std::vector<T>& list, const T& value) {
 struct node {
     node(engine::loop& loop, endpoint endpoint, wire::server_address named)
         : address(std::move(named)), server(loop, std::move(endpoint)) {}
+    /// False for an IP address.
+    bool has_host_name() { return !contains(server.endpoint().addresses, address.host); }
+
     const wire::server_address address;
     server_backend server;
     bool is_master = false;
     std::vector<node*> replicas;
     nanos failed_at = 0;
     nanos promoted_at = -60 * second;  // when another server said that this one had taken over
+
+    // Only in a cluster.
+    std::string id;                        // empty: unknown
+    std::vector<std::string> replica_ids;  // empty unless it is a master; see `node_list::update_replica_ids`
+    nanos reconnected_at = -60 * second;   // to resolve its host name again
+
+    // Only if a master and its replica have the same host name.
+    nanos replaced_in_place_at = -60 * second;
+    std::optional<std::string> promoted_id;  // its id when ROLE last showed a master
 };
 
 class node_list {
@@ -41,6 +55,16 @@ public:
     node& named_by(const endpoint& source, const wire::server_address& address);
     /// The node with this endpoint, or null.
     node* find(const endpoint& server) noexcept;
+    /// Whether this refusal suggests that the host name of `source` belongs to another node by now.
+    bool may_have_lost_name(const endpoint& source, const wire::refusal& refusal);
+
+    /// Stores the id of each node in the answer of `source` to CLUSTER SLOTS.
+    void update_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges);
+    /// Stores which replicas each master has. Call this after `update_ids`, and after setting `is_master`.
+    void update_replica_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges);
+    /// Whether the ids show that the master of `claim` is a replica of `master`, or `master` itself at
+    /// another address.
+    bool may_take_over(const wire::slot_range& claim, const node& master) const;
 
     /// By number. Nodes are never removed, and references to them stay valid.
     node& operator[](std::size_t index) noexcept { return nodes_[index]; }
@@ -56,6 +80,7 @@ private:
     const endpoint& common_;
     engine::router& router_;
     std::deque<node> nodes_;
+    std::set<std::string> ever_replicated_;  // the ids of all masters that were listed with a replica
 };
 
 }  // namespace redislock::engine

@@ -1,6 +1,7 @@
 #include "engine/cluster/routed_backend.hpp"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "engine/connections/server_subscription.hpp"
@@ -15,6 +16,8 @@ constexpr nanos longest_refusal_pause = 200 * millisecond;
 constexpr nanos read_time = 2 * millisecond;        // to read the replies that have arrived
 constexpr nanos failed_for = 2 * second;            // how long a server that has failed is asked last
 constexpr nanos replicas_missing_for = 5 * second;  // after a failover
+constexpr nanos reconnect_pause = 1 * second;       // between two attempts to find another node behind a name
+constexpr nanos same_failover_for = 2 * second;     // see `replace_in_place`
 
 // After a failover, some nodes and Sentinels name the old master for a while.
 constexpr nanos outdated_for = 3 * second;
@@ -224,6 +227,7 @@ void routed_backend::on_refusal(endpoint& server, const wire::refusal& refusal) 
             if (old_master->is_master) replace_master(*old_master, target);
         }
     }
+    if (has_slots() && nodes_.may_have_lost_name(server, refusal)) resolve_again(*nodes_.find(server));
     if (has_others() && refusal.kind != wire::refusal::kind::ask) discovery_.start();
 }
 
@@ -259,6 +263,10 @@ void routed_backend::wake_at(nanos at) {
 
 // After a failover, the replica has all slots of its master.
 void routed_backend::replace_master(node& old_master, node& successor) {
+    if (&old_master == &successor) {
+        replace_in_place(old_master);
+        return;
+    }
     std::replace(slots_.begin(), slots_.end(), &old_master, &successor);
     successor.is_master = true;
     successor.promoted_at = loop_.now();
@@ -266,8 +274,37 @@ void routed_backend::replace_master(node& old_master, node& successor) {
     ignore_replies_of(old_master, successor);
 }
 
-void routed_backend::on_promoted(server_backend& successor) {
+// The successor has the host name of the old master, so this node stays a master. But its connections may
+// lead to the old one, which is reported many times: it redirects every request until the name has changed.
+void routed_backend::replace_in_place(node& master) {
+    if (loop_.now() - master.replaced_in_place_at < same_failover_for) {
+        master.server.close_silent_connections();
+        return;
+    }
+    record_failover(master, master);
+    master.replaced_in_place_at = master.reconnected_at = loop_.now();
+    master.id.clear();
+    master.replica_ids.clear();
+    master.server.distrust_connections();  // at once, because new requests are still sent to this node
+    master.server.reconnect();
+}
+
+void routed_backend::resolve_again(node& server) {
+    if (!server.has_host_name() || loop_.now() - server.reconnected_at < reconnect_pause) return;
+    server.reconnected_at = loop_.now();
+    server.server.reconnect();
+}
+
+void routed_backend::on_no_slots(server_backend& source) { resolve_again(*nodes_.find(source.endpoint())); }
+
+void routed_backend::on_promoted(server_backend& successor, const std::vector<wire::slot_range>& ranges) {
     node* const promoted = nodes_.find(successor.endpoint());
+    // If a replica has the host name of its master, ROLE always shows a master. So each id counts only once.
+    if (contains(promoted->replicas, promoted)) {
+        nodes_.update_ids(successor.endpoint(), ranges);
+        if (promoted->promoted_id == promoted->id) return;
+        promoted->promoted_id = promoted->id;
+    }
     for (node& known_node : nodes_) {
         if (known_node.is_master && contains(known_node.replicas, promoted))
             replace_master(known_node, *promoted);
@@ -279,6 +316,7 @@ void routed_backend::on_promoted(server_backend& successor) {
 void routed_backend::ignore_replies_of(node& old_master, node& successor) {
     record_failover(old_master, successor);
     old_master.is_master = false;
+    old_master.replica_ids.clear();
     demoted_.push_back(&old_master);
     wake_at(loop_.now() + read_time);
 }
@@ -389,10 +427,22 @@ bool routed_backend::claims_slots_of_others(server_backend& source,
                                             const std::vector<wire::slot_range>& ranges) {
     const node* const asked = nodes_.find(source.endpoint());
     if (asked->is_master) return false;
-    return std::any_of(ranges.begin(), ranges.end(), [&](const wire::slot_range& range) {
-        return &nodes_.named_by(source.endpoint(), range.master) == asked &&
-               std::any_of(slots_.begin() + range.first, slots_.begin() + range.last + 1,
-                           [](const node* current) { return current != nullptr; });
+    for (const auto& range : ranges) {
+        if (&nodes_.named_by(source.endpoint(), range.master.address) != asked) continue;
+        const std::set<node*> masters(slots_.begin() + range.first, slots_.begin() + range.last + 1);
+        for (const node* master : masters) {
+            if (master != nullptr && !believes(range, *master)) return true;
+        }
+    }
+    return false;
+}
+
+// The exception to that rule: the id is right, and `master` has left the cluster or no master can be asked.
+bool routed_backend::believes(const wire::slot_range& claim, const node& master) {
+    if (!nodes_.may_take_over(claim, master)) return false;
+    if (discovery_.knows_no_slots(master.server)) return true;
+    return std::all_of(nodes_.begin(), nodes_.end(), [this](const node& known_node) {
+        return !known_node.is_master || discovery_.has_failed(known_node.server);
     });
 }
 
@@ -407,9 +457,11 @@ topology_answer routed_backend::on_topology(server_backend& source,
         return found;
     }();
     for (const auto& range : ranges) {
-        node& master = nodes_.named_by(source.endpoint(), range.master);
+        node& master = nodes_.named_by(source.endpoint(), range.master.address);
         std::fill(slots.begin() + range.first, slots.begin() + range.last + 1, &master);
-        set_replicas(master, range.replicas, source.endpoint());
+        master.replicas.clear();
+        for (const auto& replica : range.replicas)
+            master.replicas.push_back(&nodes_.named_by(source.endpoint(), replica.address));
     }
     // MOVED replies that arrived after CLUSTER SLOTS was sent are newer than its reply.
     for (const auto slot : moved_) slots[slot] = slots_[slot];
@@ -421,7 +473,9 @@ topology_answer routed_backend::on_topology(server_backend& source,
         return known_node.is_master && !contains(slots, &known_node);
     });
     if (outdated) return topology_answer::outdated;
+    nodes_.update_ids(source.endpoint(), ranges);
     if (slots == slots_ && !has_old_master) {
+        nodes_.update_replica_ids(source.endpoint(), ranges);
         notify_removed_nodes();  // a replica may have left
         return topology_answer::unchanged;
     }
@@ -436,12 +490,13 @@ topology_answer routed_backend::on_topology(server_backend& source,
         // slots were moved.
         const auto slot = std::find(old_slots.begin(), old_slots.end(), &known_node) - old_slots.begin();
         node* const successor = slot < slot_count ? slots_[static_cast<std::size_t>(slot)] : nullptr;
-        const bool demoted =
-            successor != nullptr && (contains(successor->replicas, &known_node) ||
-                                     (i < old_replicas.size() && contains(old_replicas[i], successor)));
-        if (demoted) ignore_replies_of(known_node, *successor);
+        const bool is_replica_now = successor != nullptr && contains(successor->replicas, &known_node);
+        const bool was_listed = i < old_replicas.size() && contains(old_replicas[i], successor);
+        const bool has_replica_id = successor != nullptr && contains(known_node.replica_ids, successor->id);
+        if (is_replica_now || was_listed || has_replica_id) ignore_replies_of(known_node, *successor);
         else known_node.server.close_silent_connections();
     }
+    nodes_.update_replica_ids(source.endpoint(), ranges);
     notify_removed_nodes();
     send_queued_again();
     return topology_answer::changed;

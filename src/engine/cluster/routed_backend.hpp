@@ -75,9 +75,9 @@ private:
     // discovery_listener
     std::vector<server_backend*> start_round() override;
     server_backend* possible_successor() override;
-    void on_promoted(server_backend& successor) override;
-    bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
+    void on_promoted(server_backend& successor, const std::vector<wire::slot_range>& ranges) override;
     topology_answer on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) override;
+    void on_no_slots(server_backend& source) override;
     bool on_service(server_backend& source, const wire::monitored_service& service) override;
     bool is_complete() const noexcept override { return waiting_.empty(); }
     void on_no_answer(const error& reason) override;
@@ -98,10 +98,14 @@ private:
     void delay(request_ptr request);
     void wake_at(nanos at);
     void replace_master(node& old_master, node& successor);
+    void replace_in_place(node& master);
+    void resolve_again(node& server);
     void ignore_replies_of(node& old_master, node& successor);
     void record_failover(node& old_master, node& successor);
     void apply_failovers();
     void send_queued_again();
+    bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
+    bool believes(const wire::slot_range& claim, const node& master);
     void notify_removed_nodes();
     bool failed_recently(const node& server) const noexcept;
     void set_replicas(node& master, const std::vector<wire::server_address>& replicas,

@@ -33,6 +33,7 @@ public:
     }
     /// See `shared_channel`.
     std::deque<request_ptr> take_queued();
+    void reconnect() { connection_.reconnect(); }
 
 private:
     // A request whose replies have arrived.

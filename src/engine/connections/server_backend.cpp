@@ -75,6 +75,12 @@ void server_backend::close_silent_connections() {
     }
 }
 
+// An exclusive connection is not used again after a refusal.
+void server_backend::reconnect() {
+    shared_.reconnect();
+    replicated_.reconnect();
+}
+
 void server_backend::disconnect() {
     shared_.stop_trying();
     const auto open = endpoint_.open;  // a copy, because a connection that closes removes itself

@@ -38,6 +38,8 @@ public:
     void distrust_connections();
     /// Call this if the server has no slots any more, for example because it was removed.
     void close_silent_connections();
+    /// Call this if the host name may lead to another server by now. See `shared_channel::reconnect`.
+    void reconnect();
     /// Closes all connections, without logging an outage. The next request connects again.
     void disconnect();
     /// Call this if the server is not even a replica any more. Its subscriptions choose another server.

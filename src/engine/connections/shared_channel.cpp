@@ -289,6 +289,11 @@ void shared_channel::look_for_master(connection& connection, const wire::refusal
     replace(connection);
 }
 
+// An attempt to connect continues, because resolving the name may take longer than the time between calls.
+void shared_channel::reconnect() {
+    if (is_ready() || (connection_ && !connection_->trusted())) replace(*connection_);
+}
+
 // The server has applied nothing, so this may be done whatever the resend policy is. Other requests can run
 // in between.
 void shared_channel::repeat(request_ptr request) {

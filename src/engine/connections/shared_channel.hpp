@@ -40,6 +40,9 @@ public:
     bool is_waiting() const noexcept { return !has_nothing_to_send() && !is_ready(); }
     /// Sends a copy of `request` behind `earlier` if that was sent on one of these connections.
     void send_copy_after(const pending_request& request, const pending_request& earlier);
+    /// Later requests use a new connection, which resolves the host name again. Requests in flight still get
+    /// their replies.
+    void reconnect();
 
 private:
     bool needs_wait() const noexcept override { return needs_wait_; }

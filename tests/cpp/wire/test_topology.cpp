@@ -23,16 +23,18 @@ TEST(topology, addresses_are_parsed) {
 }
 
 TEST(topology, slots_are_parsed) {
-    const auto node = [](reply host, int port) { return list({std::move(host), number(port), bulk("id")}); };
+    const auto node = [](reply host, int port) {
+        return list({std::move(host), number(port), bulk("id" + std::to_string(port))});
+    };
     const auto ranges =
         parse_slots(list({list({number(0), number(5460), node(bulk("a"), 7000), node(nil(), 7001)}),
-                          list({number(5461), number(16383), node(bulk("?"), 7002)})}));
+                          list({number(5461), number(16383), list({bulk("?"), number(7002)})})}));
     ASSERT_TRUE(ranges);
     ASSERT_EQ(ranges->size(), 2U);
     EXPECT_EQ((*ranges)[0].last, 5460);
-    EXPECT_EQ((*ranges)[0].master, (server_address{"a", 7000}));
-    EXPECT_EQ((*ranges)[0].replicas, (std::vector<server_address>{{"", 7001}}));
-    EXPECT_EQ((*ranges)[1].master, (server_address{"", 7002}));
+    EXPECT_EQ((*ranges)[0].master, (listed_node{{"a", 7000}, "id7000"}));
+    EXPECT_EQ((*ranges)[0].replicas, (std::vector<listed_node>{{{"", 7001}, "id7001"}}));
+    EXPECT_EQ((*ranges)[1].master, (listed_node{{"", 7002}, ""}));
 }
 
 TEST(topology, invalid_slots_are_refused) {

@@ -1,0 +1,428 @@
+// How a client finds a cluster's master again, or keeps it. The nodes are scripted, so that the order of
+// their replies and the times are exact. tests/faults/test_cluster_recovery.py uses real servers.
+#include <gtest/gtest.h>
+
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "change.hpp"
+#include "engine/cluster/routed_backend.hpp"
+#include "scripted_peer.hpp"
+
+namespace redislock::engine {
+namespace {
+
+constexpr const char* not_served = "-CLUSTERDOWN Hash slot not served\r\n";
+
+/// A running server. At first, it behaves as one that was removed from its cluster.
+struct scripted_node {
+    explicit scripted_node(std::string node_id) : id(std::move(node_id)) {}
+
+    std::string reply_to(const std::string& command) {
+        if (command == "CLUSTER SLOTS") return slots;
+        if (command == "ROLE") return is_master ? "*1\r\n+master\r\n" : "*1\r\n+slave\r\n";
+        if (command.starts_with("WAIT")) return ":1\r\n";
+        if (!command.starts_with("SET")) return connected_reactor::handshake_replies(command, 1);
+        if (!refusal.empty()) return refusal;
+        ++changes;
+        return "+" + id + "\r\n";
+    }
+
+    std::string id;
+    std::string slots = "*0\r\n";  // its reply to CLUSTER SLOTS
+    std::string refusal =
+        not_served;  // its reply to changes; empty: it applies them, and replies with its id
+    bool is_master = true;
+    bool stalls = false;
+    int changes = 0;
+};
+
+/// An IP address or a host name, with a port. A connection stays with the node that it has reached first.
+struct scripted_address {
+    struct open_connection {
+        std::unique_ptr<server_connection> connection;
+        scripted_node* node;
+    };
+
+    void serve() {
+        while (auto connection = peer.accept_now()) connections.push_back({std::move(connection), leads_to});
+        for (const auto& [connection, node] : connections) {
+            if (node->stalls) continue;
+            std::string commands = connection->commands();
+            while (!commands.empty()) {
+                const auto end = commands.find(" | ");
+                connection->try_reply(node->reply_to(commands.substr(0, end)));
+                commands.erase(0, end == std::string::npos ? end : end + 3);
+            }
+        }
+    }
+    std::string port() const { return peer.url().substr(peer.url().rfind(':') + 1); }
+    std::string text() const { return host + ":" + port(); }
+
+    std::string host;
+    scripted_node* leads_to = nullptr;
+    scripted_peer peer{scripted_peer::over::tcp};
+    std::vector<open_connection> connections;
+};
+
+/// A node in the reply to CLUSTER SLOTS.
+struct listing {
+    const scripted_address& address;
+    const scripted_node& node;
+};
+
+std::string range_reply(const std::string& slots, const std::vector<listing>& master_and_replicas) {
+    std::string reply = "*" + std::to_string(2 + master_and_replicas.size()) + "\r\n" + slots;
+    for (const auto& [address, node] : master_and_replicas)
+        reply += "*3\r\n" + bulk_bytes(address.host) + ":" + address.port() + "\r\n" + bulk_bytes(node.id);
+    return reply;
+}
+
+std::string all_slots(const std::vector<listing>& master_and_replicas) {
+    return "*1\r\n" + range_reply(":0\r\n:16383\r\n", master_and_replicas);
+}
+
+void make_master(scripted_node& node, std::string slots) {
+    node.slots = std::move(slots);
+    node.refusal.clear();
+    node.is_master = true;
+}
+
+void make_replica(scripted_node& node, std::string slots, const scripted_address& master) {
+    node.slots = std::move(slots);
+    node.refusal = "-MOVED 3300 " + master.text() + "\r\n";
+    node.is_master = false;
+}
+
+/// Sends "SET b 1", and waits for one replica.
+class replicated_change final : public operation_of<std::string> {
+public:
+    replicated_change() : operation_of(5 * second) {}
+
+private:
+    task<result<std::string>> body(context& ctx) override {
+        auto request = ctx.make_request(resend::recorded, "SET", "b", 1);
+        request->options.acks = 1;
+        auto replies = co_await ctx.send(std::move(request));
+        if (!replies) co_return std::move(replies.error());
+        co_return to_text(*replies);
+    }
+};
+
+struct recovery : testing::Test {
+    recovery() { fake_time = 1000 * second; }
+
+    scripted_address& add_address(scripted_node& node, const std::string& host = "127.0.0.1") {
+        scripted_address& added = addresses.emplace_back();
+        added.host = host;
+        added.leads_to = &node;
+        return added;
+    }
+    /// The client first asks `first`, because the node at `second` stalls.
+    reactor& connect(const scripted_address& first, const scripted_address* second = nullptr) {
+        const auto url = "redis+cluster://" + first.text() + (second == nullptr ? "" : "," + second->text());
+        const auto make_backend = [settings = *wire::parse_url(url)](loop& loop) {
+            return routed_backend::make(loop, settings);
+        };
+        reactor& client = *clients.emplace_back(std::move(*reactor::make(make_backend, fake_now)));
+        client.loop().random() = random_source(1);
+        if (second != nullptr) second->leads_to->stalls = true;
+        EXPECT_EQ(pay(client), "+" + first.leads_to->id);
+        if (second != nullptr) second->leads_to->stalls = false;
+        return client;
+    }
+    void pass(nanos duration) {
+        for (const nanos end = fake_time + duration; fake_time < end; fake_time += 20 * millisecond) {
+            for (int round = 0; round < 8; ++round) {
+                for (const auto& each : clients) {
+                    each->pump(0);
+                    each->take_finished();
+                }
+                for (auto& each : addresses) each.serve();
+            }
+        }
+    }
+    template <class Operation>
+    std::string finish(reactor& client, const std::shared_ptr<Operation>& operation) {
+        client.submit(operation);
+        while (!operation->finished()) pass(millisecond);
+        return outcome_of(*operation);
+    }
+    /// Returns "+" and the id of the node that has applied the change, or an error.
+    std::string pay(reactor& client, resend policy = resend::recorded) {
+        return finish(client, std::make_shared<change>("b", policy));
+    }
+    /// Makes the client ask for the slots, as after any refusal. For 5 s, it then asks the replicas for their
+    /// ROLE if the master fails.
+    void read_slots(reactor& client, scripted_node& master) {
+        master.refusal = "-TRYAGAIN\r\n";
+        client.submit(std::make_shared<change>("b", resend::recorded));
+        pass(500 * millisecond);
+        master.refusal.clear();
+        pass(second);
+    }
+    static int failovers_of(reactor& client) { return static_cast<int>(client.server().failovers()); }
+
+    scripted_node ann{"ann"};
+    scripted_node bob{"bob"};
+    scripted_node cyd{"cyd"};
+    std::deque<scripted_address> addresses;
+    std::vector<std::unique_ptr<reactor>> clients;
+};
+
+// ---- Node ids
+
+/// Ann is the master and Bob is its replica. The URL's second address leads to Cyd, who knows no slots.
+struct ids : recovery {
+    ids() {
+        make_master(ann, all_slots({{first, ann}, {second_address, bob}}));
+        make_replica(bob, ann.slots, first);
+    }
+
+    scripted_address& first = add_address(ann);
+    scripted_address& second_address = add_address(bob);
+    scripted_address& spare = add_address(cyd);
+};
+
+TEST_F(ids, replica_at_another_address_is_believed_and_other_clients_are_told) {
+    reactor& client = connect(first, &spare);
+    reactor& idle = connect(first);
+    ann.stalls = bob.stalls = true;
+    cyd.id = "bob";
+    make_master(cyd, all_slots({{spare, cyd}}));
+    pay(client);
+    EXPECT_EQ(pay(client), "+bob");
+    ann.stalls = false;
+    EXPECT_EQ(pay(idle), "+bob");
+}
+
+TEST_F(ids, claim_is_ignored_while_the_master_answers) {
+    reactor& client = connect(first);
+    make_master(bob, all_slots({{second_address, bob}}));
+    for (int i = 0; i < 6; ++i) read_slots(client, ann);
+    EXPECT_EQ(bob.changes, 0);
+}
+
+TEST_F(ids, claim_is_ignored_while_another_master_has_not_been_asked) {
+    const auto halves = [&](const std::vector<listing>& first_half) {
+        return "*2\r\n" + range_reply(":0\r\n:8191\r\n", first_half) +
+               range_reply(":8192\r\n:16383\r\n", {{spare, cyd}});
+    };
+    make_master(ann, halves({{first, ann}, {second_address, bob}}));
+    make_master(cyd, ann.slots);
+    reactor& client = connect(first);
+    make_master(bob, halves({{second_address, bob}}));
+    ann.slots = "-ERR no answer\r\n";
+    for (int i = 0; i < 20; ++i) read_slots(client, ann);
+    EXPECT_EQ(bob.changes, 0);
+}
+
+TEST_F(ids, nodes_without_ids_are_not_taken_for_each_other) {
+    ann.id = bob.id = cyd.id = "";
+    make_master(ann, all_slots({{first, ann}, {second_address, bob}}));
+    reactor& client = connect(first, &spare);
+    ann.stalls = bob.stalls = true;
+    make_master(cyd, all_slots({{spare, cyd}, {second_address, bob}}));
+    pay(client);
+    pay(client);
+    EXPECT_EQ(cyd.changes, 0);
+}
+
+// Ann's other replica does not follow the successor, so the client does not read the slots before Ann is
+// back.
+TEST_F(ids, replicas_are_forgotten_when_their_master_loses_its_role) {
+    scripted_node dan("dan");
+    scripted_address& fourth = add_address(dan);
+    make_master(ann, all_slots({{first, ann}, {second_address, bob}, {fourth, dan}}));
+    reactor& client = connect(first, &spare);
+    ann.slots = bob.slots = dan.slots = "-ERR no answer\r\n";
+    make_replica(ann, ann.slots, second_address);
+    make_master(bob, bob.slots);
+    EXPECT_EQ(pay(client), "+bob");
+    make_replica(bob, bob.slots, first);
+    make_master(ann, ann.slots);
+    EXPECT_EQ(pay(client), "+ann");
+    pass(4 * second);
+    cyd.id = "dan";
+    make_master(cyd, all_slots({{spare, cyd}}));
+    read_slots(client, ann);
+    EXPECT_EQ(pay(client), "+ann");
+}
+
+// ---- ROLE
+
+TEST_F(ids, removed_replica_is_no_successor) {
+    reactor& client = connect(first);
+    read_slots(client, ann);
+    bob = scripted_node("bob");
+    first.connections.clear();
+    pass(3 * second);
+    EXPECT_EQ(failovers_of(client), 0);
+    EXPECT_EQ(pay(client), "+ann");
+}
+
+TEST_F(ids, promoted_replica_is_the_successor) {
+    reactor& client = connect(first);
+    read_slots(client, ann);
+    make_master(bob, all_slots({{second_address, bob}}));
+    first.connections.clear();
+    pass(second);
+    EXPECT_EQ(pay(client), "+bob");
+}
+
+// ---- A host name that passes to another node
+
+struct passed_name : recovery {
+    passed_name() {
+        make_master(ann, all_slots({{name, ann}}));
+        make_master(bob, all_slots({{name, bob}}));
+    }
+
+    scripted_address& name = add_address(ann, "localhost");
+};
+
+TEST_F(passed_name, connection_is_replaced_after_each_sign) {
+    reactor& client = connect(name);
+    for (const auto& refusal :
+         {std::string(not_served), "-MOVED 3300 " + name.text() + "\r\n",
+          "-MOVED 3300 :" + name.port() + "\r\n", "-ASK 3300 " + name.text() + "\r\n"}) {
+        scripted_node* const former = std::exchange(name.leads_to, name.leads_to == &ann ? &bob : &ann);
+        former->refusal = refusal;
+        name.leads_to->refusal.clear();
+        pass(second);
+        EXPECT_TRUE(pay(client, resend::never).ends_with("+" + name.leads_to->id)) << refusal;
+    }
+}
+
+TEST_F(passed_name, connection_is_replaced_if_the_node_knows_no_slots) {
+    reactor& client = connect(name);
+    ann = scripted_node("ann");
+    ann.refusal = "-CLUSTERDOWN The cluster is down\r\n";
+    name.leads_to = &bob;
+    EXPECT_EQ(pay(client, resend::never), "+bob");
+}
+
+TEST_F(passed_name, connection_for_acks_is_replaced) {
+    reactor& client = connect(name);
+    EXPECT_EQ(finish(client, std::make_shared<replicated_change>()), "+ann");
+    ann = scripted_node("ann");
+    name.leads_to = &bob;
+    EXPECT_EQ(finish(client, std::make_shared<replicated_change>()), "+bob");
+}
+
+TEST_F(passed_name, connection_is_kept_while_the_cluster_is_down) {
+    reactor& client = connect(name);
+    ann.refusal = "-CLUSTERDOWN The cluster is down\r\n";
+    EXPECT_EQ(code_of(pay(client)), "timed_out");
+    EXPECT_EQ(name.connections.size(), 1U);
+}
+
+TEST_F(passed_name, connection_is_replaced_once_a_second) {
+    reactor& client = connect(name);
+    ann = scripted_node("ann");
+    EXPECT_EQ(code_of(pay(client)), "timed_out");  // after 5 s
+    EXPECT_GE(name.connections.size(), 1U + 4);
+    EXPECT_LE(name.connections.size(), 1U + 5);
+}
+
+TEST_F(passed_name, connection_to_an_ip_address_is_kept) {
+    name.host = "127.0.0.1";
+    make_master(ann, all_slots({{name, ann}}));
+    reactor& client = connect(name);
+    ann = scripted_node("ann");
+    EXPECT_EQ(code_of(pay(client)), "timed_out");
+    EXPECT_EQ(name.connections.size(), 1U);
+}
+
+TEST_F(passed_name, requests_in_flight_get_their_replies) {
+    reactor& client = connect(name);
+    ann.stalls = true;
+    name.leads_to = &bob;
+    const auto refused = std::make_shared<change>("b", resend::never);
+    const auto in_flight = std::make_shared<change>("a", resend::never);
+    client.submit(refused);
+    client.submit(in_flight);
+    pass(millisecond);
+    name.connections[0].connection->reply(not_served);
+    pass(400 * millisecond);
+    EXPECT_EQ(outcome_of(*refused), "+bob");
+    name.connections[0].connection->reply("+ann\r\n");
+    pass(millisecond);
+    EXPECT_EQ(outcome_of(*in_flight), "+ann");
+}
+
+// ---- A replica that has the name of its master
+
+struct same_name : recovery {
+    same_name() {
+        make_master(ann, all_slots({{name, ann}, {name, bob}}));
+        make_master(bob, all_slots({{name, bob}, {name, ann}}));
+    }
+
+    scripted_address& name = add_address(ann, "localhost");
+};
+
+TEST_F(same_name, role_shows_the_failover_and_other_clients_are_told) {
+    reactor& client = connect(name);
+    reactor& idle = connect(name);
+    read_slots(client, ann);
+    name.leads_to = &bob;
+    name.connections[0].connection->disconnect();
+    pass(second);
+    EXPECT_EQ(pay(idle, resend::never), "+bob");
+    EXPECT_EQ(client.server().masters().size(), 1U);
+    EXPECT_EQ(idle.server().masters().size(), 1U);
+}
+
+TEST_F(same_name, late_reply_of_the_former_master_does_not_count) {
+    reactor& client = connect(name);
+    ann.stalls = true;
+    name.leads_to = &bob;
+    const auto redirected = std::make_shared<change>("b", resend::never);
+    const auto confirmed = std::make_shared<change>("b", resend::never);
+    client.submit(redirected);
+    client.submit(confirmed);
+    pass(millisecond);
+    name.connections[0].connection->reply("-MOVED 3300 " + name.text() + "\r\n+ann\r\n");
+    pass(second);
+    EXPECT_EQ(outcome_of(*redirected), "+bob");
+    EXPECT_EQ(code_of(outcome_of(*confirmed)), "outcome_unknown");
+}
+
+// Each failover closes connections, and closed connections make the client ask for ROLE.
+TEST_F(same_name, one_failover_counts_once) {
+    reactor& client = connect(name);
+    make_replica(ann, bob.slots, name);
+    name.leads_to = &bob;
+    EXPECT_EQ(pay(client, resend::never), "+bob");
+    for (int i = 0; i < 4; ++i) {
+        pass(3 * second);
+        name.connections.clear();
+    }
+    EXPECT_EQ(failovers_of(client), 1);
+}
+
+TEST_F(same_name, redirections_of_the_former_master_count_once_in_two_seconds) {
+    reactor& client = connect(name);
+    make_replica(ann, bob.slots, name);
+    EXPECT_EQ(code_of(pay(client)), "timed_out");  // after 5 s
+    EXPECT_EQ(failovers_of(client), 3);
+}
+
+TEST_F(same_name, failover_is_noticed_after_a_closed_connection) {
+    reactor& client = connect(name);
+    read_slots(client, ann);
+    name.connections.clear();
+    pass(3 * second);
+    reactor& idle = connect(name);
+    read_slots(client, ann);
+    name.leads_to = &bob;
+    name.connections.erase(name.connections.begin(), name.connections.end() - 1);  // all but that of `idle`
+    pass(second);
+    EXPECT_EQ(pay(idle, resend::never), "+bob");
+}
+
+}  // namespace
+}  // namespace redislock::engine

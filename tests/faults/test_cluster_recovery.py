@@ -1,0 +1,351 @@
+"""A running client finds its cluster again after nodes were replaced, but does not follow a former master.
+
+tests/cpp/engine/test_cluster_recovery.cpp has the cases that need an exact order of replies, or exact times.
+"""
+
+import contextlib
+import itertools
+import time
+
+import pytest
+from shared.cluster.pods import remove, wait_until_healthy
+from shared.cluster.server_changes import fail_over, pause, resume
+from shared.servers.server_version import require_redis
+from shared.timing.clocks import needs_shims
+from shared.timing.waiting import wait_until
+
+import redislock
+from redislock._servers.group import read_info
+
+pytestmark = [pytest.mark.ci, *needs_shims]
+
+NAME = "nodes.test"
+ACCOUNT = "{3}ann"  # on the first master
+START = 1_000_000
+
+_keys = itertools.count()
+
+
+@pytest.fixture(autouse=True)
+def _recent_server():
+    require_redis(7, reason="host names of nodes, and statistics of subcommands")
+
+
+class Payer:
+    """Withdraws 1 at a time with its own client. After an error, it repeats this payment."""
+
+    def __init__(self, application, *addresses, **options):
+        self.client = application.connect(f"redis+cluster://{','.join(addresses)}", timeout=30, **options)
+        self.paid = 0
+        self._key = str(next(_keys))
+
+    def open_account(self):
+        self.client.init(ACCOUNT, START)
+        self.pay()
+        return self
+
+    def pay(self, **options):
+        assert self.client.withdraw(ACCOUNT, 1, idempotency_key=self._key, **options).status == "ok"
+        self.paid += 1
+        self._key = str(next(_keys))
+
+    def try_to_pay(self):
+        with contextlib.suppress(redislock.TimeoutError, redislock.OutcomeUnknownError):
+            self.pay(timeout=0.3)
+
+    def keep_trying(self, seconds):
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            self.try_to_pay()
+
+    def try_until_asked(self, *nodes):
+        """Try to pay until the client has asked one of these nodes for the slots, and then once more."""
+        before = questions_to(nodes)
+        wait_until(lambda: self.try_to_pay() or questions_to(nodes) > before)
+        self.try_to_pay()
+
+
+def questions_to(nodes):
+    return sum(each.calls_of("cluster|slots") for each in nodes)
+
+
+def balance_on(node):
+    with redislock.Client("memory://") as client:
+        return int(node.run(f"GET {client.keys(ACCOUNT)['balance']}"))
+
+
+def replicate(master, *replicas):
+    """Wait until the replicas have all changes."""
+    written = int(read_info(master, "INFO replication")["master_repl_offset"])
+    for each in replicas:
+        wait_until(lambda each=each: int(read_info(each, "INFO replication")["slave_repl_offset"]) >= written)
+
+
+def restart_at_new_address(node, pods):
+    node.kill()
+    node.move_to(pods.new_host())
+    node.start()
+
+
+@contextlib.contextmanager
+def stalled(*nodes):
+    for each in nodes:
+        pause(each)
+    try:
+        yield
+    finally:
+        for each in nodes:
+            resume(each)
+
+
+def check_payments(payer, master):
+    """Check that the client works, and that this master has all its payments."""
+    payer.pay()
+    assert balance_on(master) == START - payer.paid
+
+
+def check_ignored(payer, node, *, seconds=0.5):
+    """Check that the client asks this node for the slots, but does not pay there, although it could."""
+    node.wait_until_ready()
+    before = balance_on(node)
+    payer.try_until_asked(node)
+    payer.keep_trying(seconds)
+    assert balance_on(node) == before
+
+
+# --- the node id shows the new master
+
+
+@pytest.mark.parametrize(("masters", "replicas"), [(1, 0), (1, 1), (3, 1)])
+def test_all_pods_restart_with_new_addresses(masters, replicas, pods, host_names, application):
+    first, *others = nodes = pods.start_cluster(masters, replicas)
+    host_names.set(NAME, pods.new_host(), *(each.host for each in nodes))
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    for each in nodes:
+        each.kill()
+    restart_at_new_address(first, pods)
+    host_names.set(NAME, first.host)
+    payer.try_until_asked(first)
+    for each in others:
+        restart_at_new_address(each, pods)
+        each.meet(first)
+    host_names.set(NAME, *(each.host for each in nodes))
+    wait_until_healthy(nodes, replicas=nodes[masters:])
+    check_payments(payer, first)
+    assert payer.client.accounts() == [ACCOUNT]
+
+
+def test_only_master_is_replaced_while_the_client_is_idle(pods, application):
+    old, new = pods.start_cluster(replicas=1)
+    payer = Payer(application, old.address).open_account()
+    fail_over(new)
+    wait_until(lambda: old.masters() == {new.id})
+    remove(old, [new])
+    check_payments(payer, new)
+
+
+def test_restarted_replica_replaces_the_only_master(pods, application):
+    master, replica = pods.start_cluster(replicas=1)
+    payer = Payer(application, master.address).open_account()
+    replicate(master, replica)
+    master.kill()
+    replica.kill()
+    replica.start()
+    payer.try_until_asked(replica)  # its answer omits itself
+    replica.take_over()
+    check_payments(payer, replica)
+
+
+# --- the client keeps its master
+
+
+@pytest.fixture
+def after_takeover(pods, application):
+    """A former master that is down, its successor, and a new client whose URL has both addresses."""
+    former, successor = pods.start_cluster(replicas=1)
+    Payer(application, former.address).client.init(ACCOUNT, START)
+    replicate(former, successor)
+    former.kill()
+    successor.take_over()
+    payer = Payer(application, former.address, successor.address)
+    payer.pay()
+    return former, successor, payer
+
+
+def test_former_master_starts_while_its_successor_is_down(after_takeover):
+    former, successor, payer = after_takeover
+    successor.kill()
+    former.start()
+    check_ignored(payer, former)
+    successor.start()
+    check_payments(payer, successor)
+
+
+def test_former_master_is_cut_off_from_its_stalled_successor(after_takeover):
+    former, successor, payer = after_takeover
+    assert successor.run(f"CLUSTER FORGET {former.id}") == "OK"
+    former.lose_address_of(successor)
+    former.start().wait_until_ready()
+    with stalled(successor):
+        check_ignored(payer, former, seconds=1.2)
+    check_payments(payer, successor)
+
+
+def test_url_also_names_the_master_of_another_cluster(pods, application):
+    [ours], [other] = pods.start_cluster(), pods.start_cluster()
+    Payer(application, other.address).open_account()
+    with stalled(other):
+        payer = Payer(application, ours.address, other.address).open_account()
+    with stalled(ours):
+        check_ignored(payer, other, seconds=1.2)
+    check_payments(payer, ours)
+
+
+@pytest.mark.parametrize("has_seen", ["the takeover", "nothing", "an answer without the replica"])
+def test_former_master_returns_first_with_a_new_address(has_seen, pods, host_names, application):
+    former, successor = pods.start_cluster(replicas=1)
+    host_names.set(NAME, former.host, successor.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    replicate(former, successor)
+    if has_seen == "an answer without the replica":
+        successor.kill()
+        assert former.run(f"CLUSTER FORGET {successor.id}") == "OK"  # a failed replica is omitted, too
+        payer.client.accounts()  # reads the slots
+    former.kill()
+    successor.start().take_over()
+    if has_seen == "the takeover":
+        payer.pay()
+    successor.kill()
+    restart_at_new_address(former, pods)
+    host_names.set(NAME, former.host)
+    check_ignored(payer, former)
+    successor.start()
+    former.meet(successor)
+    wait_until(lambda: former.masters() == {successor.id})
+    check_payments(payer, successor)
+
+
+def test_removed_replica_becomes_the_master_of_another_cluster(pods, application):
+    master, remaining, removed = pods.start_cluster(replicas=2)
+    payer = Payer(application, master.address).open_account()
+    remove(removed, [master, remaining])
+    with stalled(master, removed):
+        payer.try_until_asked(remaining)
+    assert removed.run("CLUSTER ADDSLOTSRANGE 0 16383") == "OK"
+    Payer(application, removed.address).open_account()
+    with stalled(master, remaining):
+        check_ignored(payer, removed, seconds=2.2)
+    check_payments(payer, master)
+
+
+# --- a removed replica is no successor
+
+
+def close_connections(node):
+    assert node.run("CLIENT KILL TYPE normal") > 0
+
+
+@pytest.mark.parametrize(("masters", "fault"), [(1, "stall"), (1, "closed connection"), (3, "stall")])
+def test_removed_replica_is_no_successor(masters, fault, pods, application):
+    *others, removed = pods.start_cluster(masters, replicas=1)
+    master = others[0]
+    payer = Payer(application, master.address).open_account()
+    # For 5 s after an answer that has changed nothing, a client asks the replicas before it reads the slots.
+    close_connections(master)
+    payer.try_until_asked(*others, removed)
+    remove(removed, others)
+    if fault == "stall":
+        with stalled(master):
+            payer.keep_trying(1.2)
+    else:
+        close_connections(master)
+        payer.keep_trying(1.2)
+    assert removed.calls_of("evalsha") == 0
+    check_payments(payer, master)
+
+
+# --- a host name that has passed to another node
+
+
+def announce(node, name):
+    settings = f"cluster-announce-hostname {name} cluster-preferred-endpoint-type hostname"
+    assert node.run(f"CONFIG SET {settings}") == "OK"
+    assert node.run("CONFIG REWRITE") == "OK"
+
+
+def wait_until_listed(nodes, master, *replicas):
+    """Wait until all nodes list these names for the first master and its replicas."""
+
+    def names_on(node):
+        return [each[0] for slots in node.run("CLUSTER SLOTS") if slots[0] == 0 for each in slots[2:]]
+
+    wait_until(lambda: all(names_on(node) == [master, *replicas] for node in nodes))
+
+
+@pytest.mark.parametrize("former_is", ["removed", "a replica"])
+def test_name_passes_to_a_node_that_the_client_does_not_know(former_is, pods, host_names, application):
+    [former] = pods.start_cluster()
+    announce(former, NAME)
+    host_names.set(NAME, former.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    successor = pods.add_replica(former)
+    fail_over(successor)
+    announce(former, "former.test")  # it cannot be resolved
+    announce(successor, NAME)
+    wait_until_listed([former, successor], NAME, "former.test")
+    if former_is == "removed":
+        remove(former, [successor])
+    host_names.set(NAME, successor.host)
+    check_payments(payer, successor)
+
+
+@pytest.fixture
+def same_name(pods, host_names):
+    """Two masters, and a replica of the first one that has the host name of its master."""
+    nodes = pods.start_cluster(masters=2, replicas=1, config={"cluster-node-timeout": 5000})
+    for node, name in zip(nodes, [NAME, "second.test", NAME], strict=True):
+        announce(node, name)
+    host_names.set(NAME, nodes[0].host)
+    host_names.set("second.test", nodes[1].host)
+    wait_until_listed(nodes, NAME, NAME)
+    return nodes
+
+
+def test_accounts_include_a_master_whose_replacement_has_its_name(same_name, pods, host_names, application):
+    _, _, successor = same_name
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    payer.client.init("{a}bob", 1)  # on the second master
+    fail_over(successor)
+    wait_until(lambda: all(successor.id in each.masters() for each in same_name))
+    wait_until_listed(same_name, NAME, NAME)
+    host_names.set(NAME, successor.host)
+    check_payments(payer, successor)
+    assert sorted(payer.client.accounts()) == [ACCOUNT, "{a}bob"]
+
+
+def test_no_connection_to_a_former_master_with_the_same_name_is_trusted(pods, host_names, application):
+    former, successor = pods.start_cluster(replicas=1)
+    for each in (former, successor):
+        announce(each, NAME)
+    wait_until_listed([former, successor], NAME, NAME)
+    host_names.set(NAME, former.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    payer.pay(strategy="watch")  # leaves an idle connection
+    second = Payer(application, f"{NAME}:{pods.port}")
+    second.pay()
+    replicate(former, successor)
+    before = balance_on(former)
+    # `acks` opens another connection. It leads to the replica, which redirects to its own name.
+    host_names.set(NAME, successor.host)
+    while successor.calls_of("evalsha") == 0:
+        with pytest.raises((redislock.TimeoutError, redislock.OutcomeUnknownError)):
+            payer.client.withdraw("{3}nobody", 1, acks=1, timeout=0.3)
+    # The former master does not learn of the takeover, and would confirm payments.
+    successor.kill()
+    successor.lose_address_of(former)
+    restart_at_new_address(successor, pods)
+    successor.take_over()
+    host_names.set(NAME, successor.host)
+    second.pay()
+    payer.pay(strategy="watch")
+    assert (balance_on(former), balance_on(successor)) == (before, before - 2)
