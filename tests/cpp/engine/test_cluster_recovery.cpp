@@ -15,6 +15,7 @@ namespace redislock::engine {
 namespace {
 
 constexpr const char* not_served = "-CLUSTERDOWN Hash slot not served\r\n";
+constexpr const char* no_answer = "-ERR the client asks another node after this error\r\n";
 
 /// A running server. At first, it behaves as one that was removed from its cluster.
 struct scripted_node {
@@ -174,100 +175,149 @@ struct recovery : testing::Test {
 
 // ---- Node ids
 
-/// Ann is the master and Bob is its replica. The URL's second address leads to Cyd, who knows no slots.
+/// Ann is the master and Bob is its replica. The client can also reach Cyd, who is not in the cluster.
 struct ids : recovery {
     ids() {
-        make_master(ann, all_slots({{first, ann}, {second_address, bob}}));
-        make_replica(bob, ann.slots, first);
+        make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}}));
+        make_replica(bob, ann.slots, of_ann);
     }
 
-    scripted_address& first = add_address(ann);
-    scripted_address& second_address = add_address(bob);
-    scripted_address& spare = add_address(cyd);
+    /// Lets Cyd claim these slots. Returns whether the client pays there while all other nodes stall.
+    bool follows_claim(reactor& client, const std::string& slots) {
+        ann.stalls = bob.stalls = dan.stalls = true;
+        make_master(cyd, slots);
+        pay(client);
+        pay(client);
+        return cyd.changes > 0;
+    }
+    /// A reply to CLUSTER SLOTS in which Dan has the second half of the slots.
+    std::string with_dan(const std::vector<listing>& first_half) const {
+        return "*2\r\n" + range_reply(":0\r\n:8191\r\n", first_half) +
+               range_reply(":8192\r\n:16383\r\n", {{of_dan, dan}});
+    }
+
+    scripted_node dan{"dan"};
+    scripted_address& of_ann = add_address(ann);
+    scripted_address& of_bob = add_address(bob);
+    scripted_address& of_cyd = add_address(cyd);
+    scripted_address& of_dan = add_address(dan);
 };
 
-TEST_F(ids, replica_at_another_address_is_believed_and_other_clients_are_told) {
-    reactor& client = connect(first, &spare);
-    reactor& idle = connect(first);
-    ann.stalls = bob.stalls = true;
+TEST_F(ids, replica_at_another_address_is_followed_and_other_clients_are_told) {
+    reactor& client = connect(of_ann, &of_cyd);
+    reactor& idle = connect(of_ann);
     cyd.id = "bob";
-    make_master(cyd, all_slots({{spare, cyd}}));
-    pay(client);
-    EXPECT_EQ(pay(client), "+bob");
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}})));
     ann.stalls = false;
     EXPECT_EQ(pay(idle), "+bob");
 }
 
-TEST_F(ids, claim_is_ignored_while_the_master_answers) {
-    reactor& client = connect(first);
-    make_master(bob, all_slots({{second_address, bob}}));
-    for (int i = 0; i < 6; ++i) read_slots(client, ann);
-    EXPECT_EQ(bob.changes, 0);
+TEST_F(ids, master_at_another_address_is_followed_when_it_lists_a_replica) {
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "ann";
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
 }
 
-TEST_F(ids, claim_is_ignored_while_another_master_has_not_been_asked) {
-    const auto halves = [&](const std::vector<listing>& first_half) {
-        return "*2\r\n" + range_reply(":0\r\n:8191\r\n", first_half) +
-               range_reply(":8192\r\n:16383\r\n", {{spare, cyd}});
-    };
-    make_master(ann, halves({{first, ann}, {second_address, bob}}));
-    make_master(cyd, ann.slots);
-    reactor& client = connect(first);
-    make_master(bob, halves({{second_address, bob}}));
-    ann.slots = "-ERR no answer\r\n";
-    for (int i = 0; i < 20; ++i) read_slots(client, ann);
-    EXPECT_EQ(bob.changes, 0);
+TEST_F(ids, replica_that_the_master_omits_is_forgotten) {
+    reactor& client = connect(of_ann, &of_cyd);
+    bob.slots = no_answer;
+    ann.slots = all_slots({{of_ann, ann}});
+    read_slots(client, ann);
+    cyd.id = "bob";
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+}
+
+TEST_F(ids, replica_that_omits_itself_is_remembered) {
+    reactor& client = connect(of_ann, &of_cyd);
+    ann.slots = no_answer;
+    bob.slots = all_slots({{of_ann, ann}});
+    read_slots(client, ann);
+    cyd.id = "bob";
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}})));
 }
 
 TEST_F(ids, nodes_without_ids_are_not_taken_for_each_other) {
     ann.id = bob.id = cyd.id = "";
-    make_master(ann, all_slots({{first, ann}, {second_address, bob}}));
-    reactor& client = connect(first, &spare);
-    ann.stalls = bob.stalls = true;
-    make_master(cyd, all_slots({{spare, cyd}, {second_address, bob}}));
-    pay(client);
-    pay(client);
-    EXPECT_EQ(cyd.changes, 0);
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
 }
 
-// Ann's other replica does not follow the successor, so the client does not read the slots before Ann is
-// back.
-TEST_F(ids, replicas_are_forgotten_when_their_master_loses_its_role) {
-    scripted_node dan("dan");
-    scripted_address& fourth = add_address(dan);
-    make_master(ann, all_slots({{first, ann}, {second_address, bob}, {fourth, dan}}));
-    reactor& client = connect(first, &spare);
-    ann.slots = bob.slots = dan.slots = "-ERR no answer\r\n";
-    make_replica(ann, ann.slots, second_address);
-    make_master(bob, bob.slots);
+// Ann gets one slot back by a redirection. No node has said who its replicas are now.
+TEST_F(ids, replicas_are_forgotten_after_a_failover) {
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}, {of_dan, dan}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    make_replica(ann, no_answer, of_bob);
+    make_master(bob, no_answer);
     EXPECT_EQ(pay(client), "+bob");
-    make_replica(bob, bob.slots, first);
-    make_master(ann, ann.slots);
+    make_replica(bob, no_answer, of_ann);
+    make_master(ann, no_answer);
     EXPECT_EQ(pay(client), "+ann");
-    pass(4 * second);
     cyd.id = "dan";
-    make_master(cyd, all_slots({{spare, cyd}}));
+    EXPECT_FALSE(follows_claim(client, "*1\r\n" + range_reply(":3300\r\n:3300\r\n", {{of_cyd, cyd}})));
+}
+
+TEST_F(ids, replicas_are_forgotten_after_the_last_slot_has_moved) {
+    reactor& client = connect(of_ann, &of_cyd);
+    make_master(dan, all_slots({{of_dan, dan}}));
+    ann.slots = bob.slots = dan.slots;
     read_slots(client, ann);
+    ann.slots = bob.slots = no_answer;
+    make_replica(dan, no_answer, of_ann);
     EXPECT_EQ(pay(client), "+ann");
+    cyd.id = "bob";
+    EXPECT_FALSE(follows_claim(client, "*1\r\n" + range_reply(":3300\r\n:3300\r\n", {{of_cyd, cyd}})));
+}
+
+TEST_F(ids, claim_is_ignored_while_the_master_answers) {
+    reactor& client = connect(of_ann);
+    const std::string slots = ann.slots;
+    ann.slots = bob.slots = "*0\r\n";  // only the answers of the present round count
+    read_slots(client, ann);
+    ann.slots = slots;
+    make_master(bob, all_slots({{of_bob, bob}}));
+    for (int i = 0; i < 20; ++i) read_slots(client, ann);
+    EXPECT_EQ(bob.changes, 0);
+}
+
+TEST_F(ids, claim_is_ignored_while_another_master_answers) {
+    make_master(ann, with_dan({{of_ann, ann}, {of_bob, bob}}));
+    make_master(dan, ann.slots);
+    reactor& client = connect(of_ann);
+    make_master(bob, with_dan({{of_bob, bob}}));
+    ann.slots = no_answer;
+    for (int i = 0; i < 20; ++i) read_slots(client, ann);
+    EXPECT_EQ(bob.changes, 0);
+}
+
+TEST_F(ids, claim_is_believed_at_once_if_the_master_knows_no_slots) {
+    make_master(ann, with_dan({{of_ann, ann}, {of_bob, bob}}));
+    make_master(dan, ann.slots);  // Dan does not learn of the failover
+    reactor& client = connect(of_ann);
+    make_master(bob, with_dan({{of_bob, bob}}));
+    ann.slots = "*0\r\n";
+    for (int i = 0; i < 40 && bob.changes == 0; ++i) read_slots(client, ann);
+    EXPECT_EQ(pay(client), "+bob");
 }
 
 // ---- ROLE
 
 TEST_F(ids, removed_replica_is_no_successor) {
-    reactor& client = connect(first);
+    reactor& client = connect(of_ann);
     read_slots(client, ann);
     bob = scripted_node("bob");
-    first.connections.clear();
+    of_ann.connections.clear();
     pass(3 * second);
     EXPECT_EQ(failovers_of(client), 0);
     EXPECT_EQ(pay(client), "+ann");
 }
 
 TEST_F(ids, promoted_replica_is_the_successor) {
-    reactor& client = connect(first);
+    reactor& client = connect(of_ann);
     read_slots(client, ann);
-    make_master(bob, all_slots({{second_address, bob}}));
-    first.connections.clear();
+    make_master(bob, all_slots({{of_bob, bob}}));
+    of_ann.connections.clear();
     pass(second);
     EXPECT_EQ(pay(client), "+bob");
 }
@@ -336,6 +386,22 @@ TEST_F(passed_name, connection_to_an_ip_address_is_kept) {
     EXPECT_EQ(name.connections.size(), 1U);
 }
 
+TEST_F(passed_name, slow_attempt_to_connect_continues) {
+    reactor& client = connect(name);
+    finish(client, std::make_shared<replicated_change>());
+    ann = scripted_node("ann");
+    name.leads_to = &bob;
+    bob.stalls = true;
+    client.submit(std::make_shared<change>("b", resend::recorded));
+    pass(100 * millisecond);
+    name.leads_to = &ann;  // so that the calls with `acks` are refused again and again
+    client.submit(std::make_shared<replicated_change>());
+    pass(3 * second);
+    bob.stalls = false;
+    pass(100 * millisecond);
+    EXPECT_EQ(bob.changes, 1);
+}
+
 TEST_F(passed_name, requests_in_flight_get_their_replies) {
     reactor& client = connect(name);
     ann.stalls = true;
@@ -391,6 +457,37 @@ TEST_F(same_name, late_reply_of_the_former_master_does_not_count) {
     EXPECT_EQ(code_of(outcome_of(*confirmed)), "outcome_unknown");
 }
 
+TEST_F(same_name, attempt_to_connect_to_the_former_master_is_given_up) {
+    reactor& client = connect(name);
+    ann.stalls = true;
+    const auto waiting = std::make_shared<replicated_change>();
+    client.submit(waiting);
+    pass(millisecond);
+    name.leads_to = &bob;
+    client.submit(std::make_shared<change>("b", resend::never));
+    pass(millisecond);
+    name.connections[0].connection->reply("-MOVED 3300 " + name.text() + "\r\n");
+    pass(40 * millisecond);
+    EXPECT_EQ(outcome_of(*waiting), "+bob");
+}
+
+TEST_F(same_name, late_reply_does_not_count_soon_after_another_redirection) {
+    reactor& client = connect(name);
+    ann.refusal = "-MOVED 3300 " + name.text() + "\r\n";
+    client.submit(std::make_shared<change>("b", resend::never));
+    pass(millisecond);
+    ann.refusal.clear();
+    pass(500 * millisecond);
+    ann.stalls = true;
+    const auto confirmed = std::make_shared<change>("b", resend::never);
+    client.submit(std::make_shared<change>("b", resend::never));
+    client.submit(confirmed);
+    pass(300 * millisecond);
+    name.connections.back().connection->reply("-MOVED 3300 " + name.text() + "\r\n+ann\r\n");
+    pass(millisecond);
+    EXPECT_EQ(code_of(outcome_of(*confirmed)), "outcome_unknown");
+}
+
 // Each failover closes connections, and closed connections make the client ask for ROLE.
 TEST_F(same_name, one_failover_counts_once) {
     reactor& client = connect(name);
@@ -418,6 +515,7 @@ TEST_F(same_name, failover_is_noticed_after_a_closed_connection) {
     pass(3 * second);
     reactor& idle = connect(name);
     read_slots(client, ann);
+    make_master(bob, all_slots({{name, bob}}));  // a takeover
     name.leads_to = &bob;
     name.connections.erase(name.connections.begin(), name.connections.end() - 1);  // all but that of `idle`
     pass(second);
