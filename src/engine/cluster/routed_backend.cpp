@@ -264,7 +264,7 @@ void routed_backend::wake_at(nanos at) {
 // After a failover, the replica has all slots of its master.
 void routed_backend::replace_master(node& old_master, node& successor) {
     if (&old_master == &successor) {
-        replace_in_place(old_master);
+        replace_in_place(old_master, loop_.now());
         return;
     }
     std::replace(slots_.begin(), slots_.end(), &old_master, &successor);
@@ -276,8 +276,8 @@ void routed_backend::replace_master(node& old_master, node& successor) {
 
 // The successor has the host name of the old master, so this node stays a master. But its connections may
 // lead to the old one, which is reported many times: it redirects every request until the name has changed.
-void routed_backend::replace_in_place(node& master) {
-    if (loop_.now() - master.replaced_in_place_at < same_failover_for) {
+void routed_backend::replace_in_place(node& master, nanos noticed_at) {
+    if (noticed_at - master.replaced_in_place_at < same_failover_for) {
         master.server.close_silent_connections();
         return;
     }
@@ -345,6 +345,7 @@ void routed_backend::apply_failovers() {
         node& old_master = *replaced;
         node& successor = nodes_.at(added.back()->successor);
         if (slots_.empty()) switch_master(successor);
+        else if (&old_master == &successor) replace_in_place(old_master, added.back()->noticed_at);
         else replace_master(old_master, successor);
         failed_over_at_ = added.back()->noticed_at;
     }

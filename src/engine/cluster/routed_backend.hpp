@@ -98,7 +98,7 @@ private:
     void delay(request_ptr request);
     void wake_at(nanos at);
     void replace_master(node& old_master, node& successor);
-    void replace_in_place(node& master);
+    void replace_in_place(node& master, nanos noticed_at);
     void resolve_again(node& server);
     void ignore_replies_of(node& old_master, node& successor);
     void record_failover(node& old_master, node& successor);

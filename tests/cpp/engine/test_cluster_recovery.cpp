@@ -501,6 +501,16 @@ TEST_F(same_name, one_failover_counts_once) {
     EXPECT_EQ(failovers_of(client), 1);
 }
 
+TEST_F(same_name, client_does_not_apply_its_own_report_of_a_failover) {
+    reactor& client = connect(name);
+    read_slots(client, ann);
+    name.leads_to = &bob;
+    name.connections.clear();
+    pass(3 * second);
+    EXPECT_EQ(pay(client), "+bob");
+    EXPECT_EQ(failovers_of(client), 1);
+}
+
 TEST_F(same_name, redirections_of_the_former_master_count_once_in_two_seconds) {
     reactor& client = connect(name);
     make_replica(ann, bob.slots, name);
@@ -508,18 +518,19 @@ TEST_F(same_name, redirections_of_the_former_master_count_once_in_two_seconds) {
     EXPECT_EQ(failovers_of(client), 3);
 }
 
-TEST_F(same_name, failover_is_noticed_after_a_closed_connection) {
+// The first answer to ROLE does not say whether the name has changed, so it counts as a failover, too.
+TEST_F(same_name, role_shows_a_failover_after_an_earlier_answer_of_the_former_master) {
     reactor& client = connect(name);
     read_slots(client, ann);
     name.connections.clear();
     pass(3 * second);
-    reactor& idle = connect(name);
+    const int before = failovers_of(client);
     read_slots(client, ann);
     make_master(bob, all_slots({{name, bob}}));  // a takeover
     name.leads_to = &bob;
-    name.connections.erase(name.connections.begin(), name.connections.end() - 1);  // all but that of `idle`
+    name.connections.clear();
     pass(second);
-    EXPECT_EQ(pay(idle, resend::never), "+bob");
+    EXPECT_EQ(failovers_of(client), before + 1);
 }
 
 }  // namespace
