@@ -46,6 +46,15 @@ struct slot_range {
 /// Reads the reply to CLUSTER SLOTS.
 result<std::vector<slot_range>> parse_slots(const reply& reply);
 
+/// The reply to ROLE. https://redis.io/docs/latest/commands/role/
+struct server_role {
+    bool is_master = false;
+    std::size_t connected_replicas = 0;  ///< of a master
+};
+
+/// An error reply counts as that of a replica.
+server_role read_role(const reply& reply);
+
 /// Why a server refused a request and applied nothing, although another server, or the same one later, may
 /// accept it.
 struct refusal {

@@ -14,6 +14,7 @@ from shared.network.host_names import HostNames, compile_resolver
 from shared.network.proxy import Proxy
 from shared.processes.application import Application
 from shared.servers.passwords import EVERYTHING, SECRET
+from shared.servers.server_version import find_redis
 from shared.timing.clocks import Clock
 from shared.timing.waiting import wait_until
 
@@ -115,9 +116,9 @@ def application(host_names):
 
 
 @pytest.fixture
-def pods():
+def pods(request):
     """Starts nodes of clusters at different loopback addresses, which needs Linux."""
-    with Pods() as started:
+    with Pods(find_redis(6, 2) if request.node.get_closest_marker("redis_6") else None) as started:
         yield started
 
 

@@ -22,13 +22,9 @@ pytestmark = [pytest.mark.ci, *needs_shims]
 NAME = "nodes.test"
 ACCOUNT = "{3}ann"  # on the first master
 START = 1_000_000
+REDIS_6 = pytest.mark.redis_6  # after a restart, it lists replicas that it has not reached
 
 _keys = itertools.count()
-
-
-@pytest.fixture(autouse=True)
-def _recent_server():
-    require_redis(7, reason="host names of nodes, and statistics of subcommands")
 
 
 class Payer:
@@ -116,7 +112,7 @@ def check_ignored(payer, node, *, seconds=0.5):
 # --- the node id shows the new master
 
 
-@pytest.mark.parametrize(("masters", "replicas"), [(1, 0), (1, 1), (3, 1)])
+@pytest.mark.parametrize(("masters", "replicas"), [(1, 0), (1, 2), (3, 1), pytest.param(1, 1, marks=REDIS_6)])
 def test_all_pods_restart_with_new_addresses(masters, replicas, pods, host_names, application):
     first, *others = nodes = pods.start_cluster(masters, replicas)
     host_names.set(NAME, pods.new_host(), *(each.host for each in nodes))
@@ -201,7 +197,10 @@ def test_url_also_names_the_master_of_another_cluster(pods, application):
     check_payments(payer, ours)
 
 
-@pytest.mark.parametrize("has_seen", ["the takeover", "nothing", "an answer without the replica"])
+@pytest.mark.parametrize(
+    "has_seen",
+    ["the takeover", "nothing", pytest.param("nothing", marks=REDIS_6), "an answer without the replica"],
+)
 def test_former_master_returns_first_with_a_new_address(has_seen, pods, host_names, application):
     former, successor = pods.start_cluster(replicas=1)
     host_names.set(NAME, former.host, successor.host)
@@ -225,13 +224,49 @@ def test_former_master_returns_first_with_a_new_address(has_seen, pods, host_nam
     check_payments(payer, successor)
 
 
+@pytest.mark.parametrize("has_seen", ["the first takeover", "nothing"])
+def test_successor_is_a_former_master_by_now(has_seen, pods, host_names, application):
+    master, former = pods.start_cluster(replicas=1)
+    host_names.set(NAME, master.host, former.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    replicate(master, former)
+    master.kill()
+    former.take_over()
+    if has_seen == "the first takeover":
+        payer.pay()
+        payer.client.accounts()  # reads the slots
+    wait_until_healthy([former, master.start()], replicas=[master])
+    former.kill()
+    master.take_over()
+    master.kill()
+    restart_at_new_address(former, pods)
+    host_names.set(NAME, former.host)
+    check_ignored(payer, former)
+
+
+def test_former_master_returns_with_its_other_replica(pods, host_names, application):
+    former, successor, other = nodes = pods.start_cluster(replicas=2)
+    host_names.set(NAME, *(each.host for each in nodes))
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    former.kill()
+    other.kill()
+    successor.take_over()
+    successor.kill()
+    for each in (former, other):
+        restart_at_new_address(each, pods)
+    other.meet(former)
+    wait_until_healthy([former, other], replicas=[other])
+    host_names.set(NAME, former.host)
+    check_ignored(payer, former)
+
+
 def test_removed_replica_becomes_the_master_of_another_cluster(pods, application):
     master, remaining, removed = pods.start_cluster(replicas=2)
     payer = Payer(application, master.address).open_account()
     remove(removed, [master, remaining])
     with stalled(master, removed):
         payer.try_until_asked(remaining)
-    assert removed.run("CLUSTER ADDSLOTSRANGE 0 16383") == "OK"
+    assert removed.run(f"CLUSTER ADDSLOTS {' '.join(map(str, range(16384)))}") == "OK"
     Payer(application, removed.address).open_account()
     with stalled(master, remaining):
         check_ignored(payer, removed, seconds=2.2)
@@ -268,6 +303,7 @@ def test_removed_replica_is_no_successor(masters, fault, pods, application):
 
 
 def announce(node, name):
+    require_redis(7, reason="host names of nodes")
     settings = f"cluster-announce-hostname {name} cluster-preferred-endpoint-type hostname"
     assert node.run(f"CONFIG SET {settings}") == "OK"
     assert node.run("CONFIG REWRITE") == "OK"

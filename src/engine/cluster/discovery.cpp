@@ -100,6 +100,7 @@ void discovery::ask_topology(server_backend& server) {
     wire::commands question;
     if (service_.empty()) question.add("CLUSTER", "SLOTS");
     else wire::add_service_query(question, service_);
+    if (service_.empty() && !failed_.empty()) question.add("ROLE");  // see `connected_replicas`
     ask(server, std::move(question));
 }
 
@@ -143,9 +144,7 @@ void discovery::on_complete(pending_request& request) {
 
 // A replica that was removed from its cluster is a master, too. But it knows no slots.
 void discovery::on_role(server_backend& server, const pending_request& request) {
-    const bool is_master =
-        !request.failure && !request.replies[0].items.empty() && request.replies[0].items[0].text == "master";
-    if (!is_master) {
+    if (request.failure || !wire::read_role(request.replies[0]).is_master) {
         pause_between_roles();
         return;
     }
@@ -172,6 +171,8 @@ void discovery::pause_between_roles() {
 
 void discovery::on_slots(server_backend& source, const pending_request& request) {
     const auto ranges = slots_in(request);
+    const bool has_role = !request.failure && request.replies.size() > 1;
+    connected_replicas_ = has_role ? wire::read_role(request.replies[1]).connected_replicas : 0;
     if (!ranges) {
         failed_.push_back(&source);
         on_failure(ranges.error());

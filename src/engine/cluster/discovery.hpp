@@ -82,6 +82,9 @@ public:
     bool has_failed(const server_backend& server) const { return contains(failed_, &server); }
     /// Whether this node has answered in the present round that it knows no slots.
     bool knows_no_slots(const server_backend& server) const { return contains(without_slots_, &server); }
+    /// How many replicas are connected to the node that has answered last. 0 if no node has failed in the
+    /// present round, because only then does the client ask for this.
+    std::size_t connected_replicas() const noexcept { return connected_replicas_; }
 
 private:
     enum class subject : std::uint8_t {
@@ -122,10 +125,11 @@ private:
     std::uint32_t unchanged_ = 0;           // answers in a row that changed nothing
     nanos last_start_ = -second;
     std::string last_error_;
-    bool timed_out_ = false;                            // a server in this round did not answer in time
-    std::vector<sentinel_answer> answers_;              // of the Sentinels, in this round
-    std::vector<const server_backend*> failed_;         // see `has_failed`
-    std::vector<const server_backend*> without_slots_;  // see `knows_no_slots`
+    bool timed_out_ = false;  // a server in this round did not answer in time
+    std::size_t connected_replicas_ = 0;
+    std::vector<sentinel_answer> answers_;                          // of the Sentinels, in this round
+    std::vector<const server_backend*> failed_;                     // see `has_failed`
+    std::vector<const server_backend*> without_slots_;              // see `knows_no_slots`
     std::vector<std::shared_ptr<topology_reading>> readings_;       // they end with this round
     std::vector<std::shared_ptr<topology_reading>> next_readings_;  // they need a new round
 };

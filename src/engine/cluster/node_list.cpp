@@ -74,20 +74,24 @@ void node_list::update_replica_ids(const endpoint& source, const std::vector<wir
         if (keeps_source) master.replica_ids.push_back(answering.id);
         for (const auto& replica : range.replicas) {
             if (!replica.id.empty()) master.replica_ids.push_back(replica.id);
+            ever_replicated_.insert({master.id, replica.id});
         }
-        if (!range.replicas.empty()) ever_replicated_.insert(master.id);
     }
     for (node& known_node : nodes_) {
         if (!known_node.is_master) known_node.replica_ids.clear();
     }
 }
 
-// A replica may have replaced `master` while the client was idle. After a restart, a former master does not
-// know that. But it lists a replica only when one has followed it again.
-bool node_list::may_take_over(const wire::slot_range& claim, const node& master) const {
-    if (contains(master.replica_ids, claim.master.id)) return true;
-    if (master.id.empty() || claim.master.id != master.id) return false;
-    return !claim.replicas.empty() || !ever_replicated_.contains(master.id);
+// A node with a new address has restarted. It may be a former master that has missed a failover, which an
+// idle client has missed, too. Then the successor does not follow it, so it has fewer replicas than `master`
+// had.
+bool node_list::may_take_over(const claimant& claiming, const node& master) const {
+    const bool is_replica = contains(master.replica_ids, claiming.id);
+    const bool is_same_node = !master.id.empty() && claiming.id == master.id;
+    if (!is_replica && !is_same_node) return false;
+    const bool has_its_address = is_replica && claiming.at.id == claiming.id;
+    if (has_its_address || !ever_replicated_.contains(claiming.id)) return true;
+    return claiming.replicas >= std::max<std::size_t>(1, master.replica_ids.size());
 }
 
 // Certificates may contain only names, so a name with this address is expected if the user has given one.

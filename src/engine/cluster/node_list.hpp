@@ -41,6 +41,13 @@ struct node {
     std::optional<std::string> promoted_id;  // its id when ROLE last showed a master
 };
 
+/// A node that calls itself the master of another node's slots.
+struct claimant {
+    const node& at;  ///< with the id that was last listed for this address
+    std::string id;
+    std::size_t replicas = 0;  ///< those that it lists, if they are connected to it
+};
+
 class node_list {
 public:
     /// `common` has the settings that all nodes share. The nodes report to `router`.
@@ -62,9 +69,8 @@ public:
     void update_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges);
     /// Stores which replicas each master has. Call this after `update_ids`, and after setting `is_master`.
     void update_replica_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges);
-    /// Whether the ids show that the master of `claim` is a replica of `master`, or `master` itself at
-    /// another address.
-    bool may_take_over(const wire::slot_range& claim, const node& master) const;
+    /// Whether the client may believe that this node has the slots of `master` now.
+    bool may_take_over(const claimant& claiming, const node& master) const;
 
     /// By number. Nodes are never removed, and references to them stay valid.
     node& operator[](std::size_t index) noexcept { return nodes_[index]; }
@@ -80,7 +86,7 @@ private:
     const endpoint& common_;
     engine::router& router_;
     std::deque<node> nodes_;
-    std::set<std::string> ever_replicated_;  // the ids of all masters that were listed with a replica
+    std::set<std::string> ever_replicated_;  // the ids of all nodes that have had or have been a replica
 };
 
 }  // namespace redislock::engine

@@ -302,8 +302,9 @@ void routed_backend::on_promoted(server_backend& successor, const std::vector<wi
     // If a replica has the host name of its master, ROLE always shows a master. So each id counts only once.
     if (contains(promoted->replicas, promoted)) {
         nodes_.update_ids(successor.endpoint(), ranges);
-        if (promoted->promoted_id == promoted->id) return;
-        promoted->promoted_id = promoted->id;
+        const auto earlier_id = std::exchange(promoted->promoted_id, promoted->id);
+        if (earlier_id == promoted->id) return;
+        if (earlier_id) promoted->replaced_in_place_at = -60 * second;  // another failover, however soon
     }
     for (node& known_node : nodes_) {
         if (known_node.is_master && contains(known_node.replicas, promoted))
@@ -430,17 +431,21 @@ bool routed_backend::claims_slots_of_others(server_backend& source,
     if (asked->is_master) return false;
     for (const auto& range : ranges) {
         if (&nodes_.named_by(source.endpoint(), range.master.address) != asked) continue;
+        // Redis 6.2 also lists the replicas that are only in a restarted node's file nodes.conf.
+        const claimant claiming{.at = *asked,
+                                .id = range.master.id,
+                                .replicas = std::min(range.replicas.size(), discovery_.connected_replicas())};
         const std::set<node*> masters(slots_.begin() + range.first, slots_.begin() + range.last + 1);
         for (const node* master : masters) {
-            if (master != nullptr && !believes(range, *master)) return true;
+            if (master != nullptr && !believes(claiming, *master)) return true;
         }
     }
     return false;
 }
 
 // The exception to that rule: the id is right, and `master` has left the cluster or no master can be asked.
-bool routed_backend::believes(const wire::slot_range& claim, const node& master) {
-    if (!nodes_.may_take_over(claim, master)) return false;
+bool routed_backend::believes(const claimant& claiming, const node& master) {
+    if (!nodes_.may_take_over(claiming, master)) return false;
     if (discovery_.knows_no_slots(master.server)) return true;
     return std::all_of(nodes_.begin(), nodes_.end(), [this](const node& known_node) {
         return !known_node.is_master || discovery_.has_failed(known_node.server);

@@ -105,7 +105,7 @@ private:
     void apply_failovers();
     void send_queued_again();
     bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
-    bool believes(const wire::slot_range& claim, const node& master);
+    bool believes(const claimant& claiming, const node& master);
     void notify_removed_nodes();
     bool failed_recently(const node& server) const noexcept;
     void set_replicas(node& master, const std::vector<wire::server_address>& replicas,

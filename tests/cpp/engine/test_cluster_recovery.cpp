@@ -23,12 +23,18 @@ struct scripted_node {
 
     std::string reply_to(const std::string& command) {
         if (command == "CLUSTER SLOTS") return slots;
-        if (command == "ROLE") return is_master ? "*1\r\n+master\r\n" : "*1\r\n+slave\r\n";
+        if (command == "ROLE") return role();
         if (command.starts_with("WAIT")) return ":1\r\n";
         if (!command.starts_with("SET")) return connected_reactor::handshake_replies(command, 1);
         if (!refusal.empty()) return refusal;
         ++changes;
         return "+" + id + "\r\n";
+    }
+    std::string role() const {
+        std::string reply = is_master ? "*3\r\n+master" : "*3\r\n+slave";
+        reply += "\r\n:0\r\n*" + std::to_string(connected_replicas) + "\r\n";
+        for (int i = 0; i < connected_replicas; ++i) reply += "*3\r\n+127.0.0.1\r\n+1\r\n+0\r\n";
+        return reply;
     }
 
     std::string id;
@@ -36,6 +42,7 @@ struct scripted_node {
     std::string refusal =
         not_served;  // its reply to changes; empty: it applies them, and replies with its id
     bool is_master = true;
+    int connected_replicas = 0;
     bool stalls = false;
     int changes = 0;
 };
@@ -190,6 +197,12 @@ struct ids : recovery {
         pay(client);
         return cyd.changes > 0;
     }
+    /// Cyd has two replicas, and claims only the slot in which the client pays.
+    bool follows_claim_to_one_slot(reactor& client) {
+        cyd.connected_replicas = 2;
+        const std::vector<listing> nodes{{of_cyd, cyd}, {of_ann, ann}, {of_bob, bob}};
+        return follows_claim(client, "*1\r\n" + range_reply(":3300\r\n:3300\r\n", nodes));
+    }
     /// A reply to CLUSTER SLOTS in which Dan has the second half of the slots.
     std::string with_dan(const std::vector<listing>& first_half) const {
         return "*2\r\n" + range_reply(":0\r\n:8191\r\n", first_half) +
@@ -203,44 +216,79 @@ struct ids : recovery {
     scripted_address& of_dan = add_address(dan);
 };
 
-TEST_F(ids, replica_at_another_address_is_followed_and_other_clients_are_told) {
-    reactor& client = connect(of_ann, &of_cyd);
-    reactor& idle = connect(of_ann);
-    cyd.id = "bob";
-    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}})));
-    ann.stalls = false;
-    EXPECT_EQ(pay(idle), "+bob");
-}
-
-TEST_F(ids, master_at_another_address_is_followed_when_it_lists_a_replica) {
+TEST_F(ids, master_at_another_address_is_followed_when_it_has_a_replica) {
     reactor& client = connect(of_ann, &of_cyd);
     cyd.id = "ann";
+    cyd.connected_replicas = 1;
     EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+    cyd.connected_replicas = 0;
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
+    cyd.connected_replicas = 1;
     EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
 }
 
-TEST_F(ids, replica_that_the_master_omits_is_forgotten) {
+// Bob may have replaced Ann, and Ann may have replaced Bob again.
+TEST_F(ids, replica_at_another_address_is_followed_when_it_has_a_replica) {
     reactor& client = connect(of_ann, &of_cyd);
-    bob.slots = no_answer;
-    ann.slots = all_slots({{of_ann, ann}});
-    read_slots(client, ann);
+    reactor& idle = connect(of_ann);
+    cyd.id = "bob";
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+    cyd.connected_replicas = 1;
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_dan, dan}})));
+    ann.stalls = false;
+    EXPECT_EQ(pay(idle), "+bob") << "the other clients are told";
+}
+
+// The missing replica may be the successor.
+TEST_F(ids, master_at_another_address_needs_as_many_replicas_as_before) {
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}, {of_dan, dan}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "ann";
+    cyd.connected_replicas = 1;
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
+    cyd.connected_replicas = 2;
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}, {of_dan, dan}})));
+}
+
+// Ann may have come back, and may have replaced Bob again.
+TEST_F(ids, successor_at_another_address_needs_a_replica) {
+    reactor& client = connect(of_ann, &of_cyd);
+    ann.stalls = true;
+    make_master(bob, all_slots({{of_bob, bob}}));
+    pay(client);
+    EXPECT_EQ(pay(client), "+bob");
+    read_slots(client, bob);
     cyd.id = "bob";
     EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
 }
 
+TEST_F(ids, replica_that_the_master_omits_is_forgotten) {
+    reactor& client = connect(of_ann);
+    bob.slots = no_answer;
+    ann.slots = all_slots({{of_ann, ann}});
+    read_slots(client, ann);
+    ann.stalls = true;
+    make_master(bob, all_slots({{of_bob, bob}}));
+    pay(client);
+    EXPECT_EQ(code_of(pay(client)), "timed_out");
+}
+
 TEST_F(ids, replica_that_omits_itself_is_remembered) {
-    reactor& client = connect(of_ann, &of_cyd);
+    reactor& client = connect(of_ann);
     ann.slots = no_answer;
     bob.slots = all_slots({{of_ann, ann}});
     read_slots(client, ann);
-    cyd.id = "bob";
-    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+    ann.stalls = true;
+    make_master(bob, all_slots({{of_bob, bob}}));
+    pay(client);
+    EXPECT_EQ(pay(client), "+bob");
 }
 
 TEST_F(ids, nodes_without_ids_are_not_taken_for_each_other) {
     ann.id = bob.id = cyd.id = "";
     make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}}));
     reactor& client = connect(of_ann, &of_cyd);
+    cyd.connected_replicas = 1;
     EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
 }
 
@@ -255,7 +303,7 @@ TEST_F(ids, replicas_are_forgotten_after_a_failover) {
     make_master(ann, no_answer);
     EXPECT_EQ(pay(client), "+ann");
     cyd.id = "dan";
-    EXPECT_FALSE(follows_claim(client, "*1\r\n" + range_reply(":3300\r\n:3300\r\n", {{of_cyd, cyd}})));
+    EXPECT_FALSE(follows_claim_to_one_slot(client));
 }
 
 TEST_F(ids, replicas_are_forgotten_after_the_last_slot_has_moved) {
@@ -267,7 +315,7 @@ TEST_F(ids, replicas_are_forgotten_after_the_last_slot_has_moved) {
     make_replica(dan, no_answer, of_ann);
     EXPECT_EQ(pay(client), "+ann");
     cyd.id = "bob";
-    EXPECT_FALSE(follows_claim(client, "*1\r\n" + range_reply(":3300\r\n:3300\r\n", {{of_cyd, cyd}})));
+    EXPECT_FALSE(follows_claim_to_one_slot(client));
 }
 
 TEST_F(ids, claim_is_ignored_while_the_master_answers) {
@@ -523,14 +571,13 @@ TEST_F(same_name, role_shows_a_failover_after_an_earlier_answer_of_the_former_ma
     reactor& client = connect(name);
     read_slots(client, ann);
     name.connections.clear();
-    pass(3 * second);
-    const int before = failovers_of(client);
-    read_slots(client, ann);
+    while (failovers_of(client) == 0) pass(millisecond);
+    pass(500 * millisecond);
     make_master(bob, all_slots({{name, bob}}));  // a takeover
     name.leads_to = &bob;
     name.connections.clear();
     pass(second);
-    EXPECT_EQ(failovers_of(client), before + 1);
+    EXPECT_EQ(failovers_of(client), 2);
 }
 
 }  // namespace

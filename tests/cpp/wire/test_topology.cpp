@@ -49,6 +49,16 @@ TEST(topology, invalid_slots_are_refused) {
     EXPECT_EQ(parse_slots(error_reply("ERR no cluster")).error().code, errc::server_refused);
 }
 
+TEST(topology, role_is_read) {
+    const auto replica = list({bulk("10.0.0.2"), bulk("6379"), bulk("17")});
+    const auto master = read_role(list({bulk("master"), number(17), list({replica, replica})}));
+    EXPECT_TRUE(master.is_master);
+    EXPECT_EQ(master.connected_replicas, 2U);
+    EXPECT_EQ(read_role(list({bulk("master")})).connected_replicas, 0U);
+    for (const auto& other : {list({bulk("slave"), bulk("10.0.0.1"), number(6379)}), error_reply("NOPERM")})
+        EXPECT_FALSE(read_role(other).is_master);
+}
+
 TEST(refusal, redirections_name_slot_and_server) {
     for (const auto* text :
          {"MOVED 866 10.0.0.2:6381", "EXECABORT Transaction discarded because of: MOVED 866 10.0.0.2:6381"}) {

@@ -21,9 +21,9 @@ _DURABLE = {"appendonly": "yes", "appendfsync": "always"}
 class Pod(_Node):
     """A node with this id and address. `layout` has the lines of its first file `nodes.conf`."""
 
-    def __init__(self, node_id, host, port, layout, config):
+    def __init__(self, node_id, host, layout, config, **options):
         settings = {**_SETTINGS, **_DURABLE, "bind": host, "cluster-announce-ip": host}
-        super().__init__(layout, port=port, config=settings | config, program=find_server())
+        super().__init__(layout, config=settings | config, **options)
         self.id = node_id
         self.host = host
 
@@ -37,8 +37,9 @@ class Pod(_Node):
         return send_command(self.socket, command, timeout=30)
 
     def calls_of(self, command):
-        """Return how often a command, such as "cluster|slots", has arrived since the start."""
-        line = read_info(self, "INFO commandstats").get(f"cmdstat_{command}", "")
+        """Return how often a command has arrived. Redis 6.2 counts "cluster|slots" as "cluster"."""
+        counts = read_info(self, "INFO commandstats")
+        line = counts.get(f"cmdstat_{command}") or counts.get(f"cmdstat_{command.split('|')[0]}", "")
         return sum(int(number) for number in re.findall(r"(?:^|rejected_)calls=(\d+)", line))
 
     def masters(self):
@@ -83,7 +84,8 @@ class Pod(_Node):
 class Pods:
     """Starts nodes, and stops them at the end of the `with` block."""
 
-    def __init__(self):
+    def __init__(self, program=None):
+        self._program = program or find_server()
         [self.port] = _reserve_ports(1, self)
         self._hosts = (f"127.0.0.{number}" for number in itertools.count(2))
         self._started = []
@@ -121,8 +123,9 @@ class Pods:
         return replica
 
     def _start(self, node_id, host, layout, config):
-        self._started.append(Pod(node_id, host, self.port, list(layout), config or {}))
-        return self._started[-1].start()
+        node = Pod(node_id, host, list(layout), config or {}, port=self.port, program=self._program)
+        self._started.append(node)
+        return node.start()
 
     def _layout(self, hosts, masters, own_id):
         """Yield the lines of `nodes.conf` for a cluster with these hosts, by id."""
@@ -132,7 +135,7 @@ class Pods:
                 slots = f"{_SLOTS * index // masters}-{_SLOTS * (index + 1) // masters - 1}"
                 yield f"{start}master - 0 0 {index + 1} connected {slots}"
             else:
-                yield f"{start}slave {next(iter(hosts))} 0 0 1 connected"
+                yield f"{start}slave {next(iter(hosts))} 0 0 0 connected"
         yield f"vars currentEpoch {masters} lastVoteEpoch 0"
 
 
