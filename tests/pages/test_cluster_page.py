@@ -148,6 +148,11 @@ class ClusterOperator(Operator):
         expected = ["master_link_status:up", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"]
         poll(lambda: self._shows("redis-cli INFO", self.pairs[0][1], expected))
 
+    def wait_until_replica_is_listed(self):
+        """The servers list a new replica only after its first change, or after 10 s."""
+        port = str(self.pairs[0][1].ports[SERVER_PORT])
+        poll(lambda: all(port in self.run("redis-cli CLUSTER SLOTS", each).split() for each in self.pairs[0]))
+
     def run_on_masters(self, command):
         return [self.run(command, master) for master, _ in self.pairs]
 
@@ -533,8 +538,14 @@ def test_replica_without_its_nodes_conf_does_not_replace_the_master(operator, da
     ("operator", "key"), [("default", "last"), ("redis-7.0", "file-upload-7")], indirect=["operator"]
 )
 def test_surviving_replica_takes_over_after_an_incomplete_write(operator, database, key):
-    operator.move()
-    paid = cut_power(operator, key)
+    """The relay keeps running. It must have seen the replica before, as it has after a real move."""
+    operator.perform("Prepare the move")
+    operator.restart_as_cluster()
+    paid = pay_as_ann(operator, ["first"])
+    operator.wait_until_replica_is_listed()
+    operator.start_relays()
+    operator.audit()  # waits for the relay
+    paid += cut_power(operator, key)
     operator.run("rm -r /var/lib/redis/*", operator.master)
     operator.replica.append_incomplete_write()
     operator.continue_with_survivor("replica")
