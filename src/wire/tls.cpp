@@ -234,7 +234,8 @@ bool is_valid_for(X509* certificate, const std::string& name) {
 }
 
 // OpenSSL calls this for each fault that it finds in a certificate, and continues its checks if the result is
-// 1. Only a wrong name is accepted, and only if the certificate has one of `tls_options::other_names`.
+// 1. The only fault that it accepts is a name mismatch, if the certificate has one of
+// `tls_options::other_names`.
 int accept_other_names(int is_valid, X509_STORE_CTX* store) {
     const int fault = X509_STORE_CTX_get_error(store);
     const bool is_mismatch = fault == X509_V_ERR_IP_ADDRESS_MISMATCH || fault == X509_V_ERR_HOSTNAME_MISMATCH;

@@ -52,7 +52,7 @@ struct server_role {
     std::size_t connected_replicas = 0;  ///< of a master
 };
 
-/// An error reply counts as that of a replica.
+/// For an error reply, `is_master` is false.
 server_role read_role(const reply& reply);
 
 /// Why a server refused a request and applied nothing, although another server, or the same one later, may

@@ -142,7 +142,7 @@ void discovery::on_complete(pending_request& request) {
     else on_service(*answered.server, request.replies);
 }
 
-// A replica that was removed from its cluster is a master, too. But it knows no slots.
+// A replica that was removed from its cluster also answers "master". But its CLUSTER SLOTS is empty.
 void discovery::on_role(server_backend& server, const pending_request& request) {
     if (request.failure || !wire::read_role(request.replies[0]).is_master) {
         pause_between_roles();

@@ -78,12 +78,12 @@ public:
     std::shared_ptr<const topology_reading> read_topology();
     /// Why the last server did not answer; empty if it did.
     const std::string& last_error() const noexcept { return last_error_; }
-    /// Whether this node was asked in the present round, and has not answered with any slots.
+    /// Whether this node has timed out, or has answered with an error or without slots, in the present round.
     bool has_failed(const server_backend& server) const { return contains(failed_, &server); }
     /// Whether this node has answered in the present round that it knows no slots.
     bool knows_no_slots(const server_backend& server) const { return contains(without_slots_, &server); }
-    /// How many replicas are connected to the node that has answered last. 0 if no node has failed in the
-    /// present round, because only then does the client ask for this.
+    /// How many replicas are connected to the node that has answered last. The client asks for this only
+    /// after a node has failed in the present round. Until then, the result is 0.
     std::size_t connected_replicas() const noexcept { return connected_replicas_; }
 
 private:

@@ -47,8 +47,8 @@ node* node_list::find(const endpoint& server) noexcept {
     return nullptr;
 }
 
-// A node that was removed from its cluster serves no slot. After any other CLUSTERDOWN, the connection is
-// worth keeping, because DNS can be down, too.
+// A node that was removed from its cluster answers "Hash slot not served". After any other CLUSTERDOWN, the
+// client keeps its connection: a new one would need DNS, which can be down, too.
 bool node_list::may_have_lost_name(const endpoint& source, const wire::refusal& refusal) {
     if (refusal.kind == wire::refusal::kind::unavailable)
         return refusal.text.ends_with("CLUSTERDOWN Hash slot not served");  // EXEC puts other text before it
@@ -63,8 +63,8 @@ void node_list::update_ids(const endpoint& source, const std::vector<wire::slot_
     }
 }
 
-// A replica that the answer omits is forgotten, because it may have been removed, and may become the master
-// of another cluster with the same id. The exception is `source`: a replica omits itself after a restart.
+// A replica that the answer omits is forgotten: it may have been removed, and would keep its id as the master
+// of another cluster. The exception is `source`, because a replica omits itself after a restart.
 void node_list::update_replica_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges) {
     const node& answering = *find(source);
     for (const auto& range : ranges) {
@@ -82,9 +82,8 @@ void node_list::update_replica_ids(const endpoint& source, const std::vector<wir
     }
 }
 
-// A node with a new address has restarted. It may be a former master that has missed a failover, which an
-// idle client has missed, too. Then the successor does not follow it, so it has fewer replicas than `master`
-// had.
+// A node with a new address may be a former master that has restarted. Neither this node nor an idle client
+// need know of the failover. But its successor does not replicate from it, so one replica is missing.
 bool node_list::may_take_over(const claimant& claiming, const node& master) const {
     const bool is_replica = contains(master.replica_ids, claiming.id);
     const bool is_same_node = !master.id.empty() && claiming.id == master.id;
@@ -102,7 +101,7 @@ std::string node_list::name_in_certificate(const std::string& host) {
     return host;
 }
 
-// A node of a cluster can get an address that the URL's names did not have when they were last resolved.
+// A node of a cluster can get a new address after the last lookup. So all names of the URL are accepted.
 std::vector<std::string> node_list::other_names_in_certificate(const std::string& host) const {
     if (common_.settings.deployment == wire::deployment::sentinel) return {};
     std::vector<std::string> url_hosts;

@@ -34,7 +34,7 @@ struct node {
     // Only in a cluster.
     std::string id;                        // empty: unknown
     std::vector<std::string> replica_ids;  // empty unless it is a master; see `node_list::update_replica_ids`
-    nanos reconnected_at = -60 * second;   // to resolve its host name again
+    nanos reconnected_at = -60 * second;   // when the client last did so to resolve the host name again
 
     // Only if a master and its replica have the same host name.
     nanos replaced_in_place_at = -60 * second;
@@ -43,9 +43,9 @@ struct node {
 
 /// A node that calls itself the master of another node's slots.
 struct claimant {
-    const node& at;  ///< with the id that was last listed for this address
+    const node& at;  ///< its address; `at.id` is the id that the client has last seen there
     std::string id;
-    std::size_t replicas = 0;  ///< those that it lists, if they are connected to it
+    std::size_t replicas = 0;  ///< how many are both listed in its answer and connected to it
 };
 
 class node_list {
@@ -86,7 +86,7 @@ private:
     const endpoint& common_;
     engine::router& router_;
     std::deque<node> nodes_;
-    std::set<std::string> ever_replicated_;  // the ids of all nodes that have had or have been a replica
+    std::set<std::string> ever_replicated_;  // ids ever listed as a replica, or as a master with one
 };
 
 }  // namespace redislock::engine

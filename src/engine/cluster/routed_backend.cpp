@@ -275,7 +275,7 @@ void routed_backend::replace_master(node& old_master, node& successor) {
 }
 
 // The successor has the host name of the old master, so this node stays a master. But its connections may
-// lead to the old one, which is reported many times: it redirects every request until the name has changed.
+// lead to the old master. Until DNS changes, that one redirects every request, which is still one failover.
 void routed_backend::replace_in_place(node& master, nanos noticed_at) {
     if (noticed_at - master.replaced_in_place_at < same_failover_for) {
         master.server.close_silent_connections();
@@ -299,7 +299,8 @@ void routed_backend::on_no_slots(server_backend& source) { resolve_again(*nodes_
 
 void routed_backend::on_promoted(server_backend& successor, const std::vector<wire::slot_range>& ranges) {
     node* const promoted = nodes_.find(successor.endpoint());
-    // If a replica has the host name of its master, ROLE always shows a master. So each id counts only once.
+    // If a replica has the host name of its master, ROLE always shows a master.
+    // So the answer counts as a failover only if the id differs from that of the previous answer.
     if (contains(promoted->replicas, promoted)) {
         nodes_.update_ids(successor.endpoint(), ranges);
         const auto earlier_id = std::exchange(promoted->promoted_id, promoted->id);
@@ -443,7 +444,8 @@ bool routed_backend::claims_slots_of_others(server_backend& source,
     return false;
 }
 
-// The exception to that rule: the id is right, and `master` has left the cluster or no master can be asked.
+// The exception to `claims_slots_of_others`. Besides the right id, it needs one of two signs from the present
+// round: `master` knows no slots, or all masters have failed.
 bool routed_backend::believes(const claimant& claiming, const node& master) {
     if (!nodes_.may_take_over(claiming, master)) return false;
     if (discovery_.knows_no_slots(master.server)) return true;

@@ -75,7 +75,7 @@ void server_backend::close_silent_connections() {
     }
 }
 
-// An exclusive connection is not used again after a refusal.
+// Exclusive connections need not be replaced, because each is closed after its first refusal.
 void server_backend::reconnect() {
     shared_.reconnect();
     replicated_.reconnect();

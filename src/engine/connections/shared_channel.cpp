@@ -289,7 +289,7 @@ void shared_channel::look_for_master(connection& connection, const wire::refusal
     replace(connection);
 }
 
-// An attempt to connect continues, because resolving the name may take longer than the time between calls.
+// An attempt to connect is not restarted, unless it is distrusted. With slow DNS, none might finish.
 void shared_channel::reconnect() {
     if (is_ready() || (connection_ && !connection_->trusted())) replace(*connection_);
 }
