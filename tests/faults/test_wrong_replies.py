@@ -49,6 +49,7 @@ def test_text_that_is_not_utf8_is_escaped(connect):
         assert (health.version, health.role, health.details["os"]) == (r"\xff7", r"\xffmaster", r"\xffLinux")
 
 
+@pytest.mark.usefixtures("without_collector")
 def test_deeply_nested_json_is_a_wrong_type(connect):
     nested = b"[" * 100_000
     replies = {b"HMGET": [b"etag", nested], b"GET": b"1 v" + nested}

@@ -198,6 +198,7 @@ UNSTORABLE = {
 
 @each_use
 @pytest.mark.parametrize("case", UNSTORABLE)
+@pytest.mark.usefixtures("without_collector")
 def test_all_callers_get_an_error_if_the_result_cannot_be_stored(client, user, use, case, caplog):
     codec, result = UNSTORABLE[case]
     once = client.client.once(user, ttl=60, codec=codec, wait=0)
