@@ -202,7 +202,9 @@ def errors(client: Client) -> str:
 
 
 def strategies(client: Client, fixture: StrategyCheck) -> int:
-    assert_type(check_strategy(client.withdraw_lua, bank=client, users=4, duration=1), StrategyReport)
+    assert_type(
+        check_strategy(client.withdraw_lua, bank=client, users=4, duration=1, timeout=5), StrategyReport
+    )
     report = fixture(client.withdraw_watch, users=64, amount=5)
     assert_type(report.consistency.passed, bool)
     assert_type(report.latency.p99, float)

@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import math
 import threading
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from redislock import Error, _core
 from redislock._base.clock import monotonic
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
 __all__ = ["Call", "Callers"]
+
+_WAIT_STEP: Final = 0.1  # seconds; Python handles Ctrl-C only while the main thread runs
 
 
 @dataclasses.dataclass
@@ -70,7 +73,11 @@ class Callers:
         """Number of these calls, by account. A transfer counts for the account that pays."""
         self.overlap = 0
         """Maximum number of calls in flight at the same time."""
+        self.is_stuck = False
+        """Whether a run has given up, because no call has ended within its timeout."""
         self._in_flight = 0
+        self._last_end = 0.0  # of any call; at first, the start of the run
+        self._was_overdue = False  # see `_is_overdue`
         self._running: set[int] = set()  # the callers whose threads have not ended
         # `start` acquires this lock, the last thread releases it, and `wait` waits for that. `Thread.join`
         # would be simpler, but if Ctrl-C interrupts it, Python 3.11 and 3.12 take the thread for ended.
@@ -94,22 +101,38 @@ class Callers:
             self.fatal = fatal
         self.stopped.set()
 
-    async def run_in_tasks(self) -> None:
-        """Run each caller in a task until all have ended, and await the functions. Raises `fatal`."""
-        async with asyncio.TaskGroup() as tasks:
-            for caller in range(self.count):
-                tasks.create_task(self._run_task(caller))
+    async def run_in_tasks(self, timeout: float = math.inf) -> None:
+        """Run each caller in a task until all have ended, and await the functions. Raises `fatal`.
+
+        If no call ends for `timeout` seconds, the tasks are cancelled, and an AssertionError is raised.
+        """
+        self._last_end = monotonic()
+        async with asyncio.TaskGroup() as group:
+            running = {group.create_task(self._run_task(caller)) for caller in range(self.count)}
+            while running:
+                _, running = await asyncio.wait(running, timeout=_WAIT_STEP)
+                if self._is_overdue(timeout):
+                    self._give_up(timeout, "Their tasks were cancelled.")
+                    self._last_end = monotonic()  # so that the tasks have time to clean up
+                    for task in running:
+                        task.cancel()
         if self.fatal is not None:
             raise self.fatal
 
-    def run_in_threads(self) -> None:
-        """Run each caller in a thread until all have ended. Raises `fatal`, which can be Ctrl-C."""
+    def run_in_threads(self, timeout: float) -> None:
+        """Run each caller in a thread until all have ended. Raises `fatal`, or Ctrl-C.
+
+        If no call ends for `timeout` seconds, the threads are left running, and an AssertionError is raised.
+        """
+        self._last_end = monotonic()
         try:
             self.start()
-            self._wait_for_end()
-        except BaseException as error:  # noqa: BLE001 - raised after the calls in flight have ended
-            self.stop(error)
-            self._wait_for_end()
+            self._last_end = monotonic()  # starting many threads takes time
+            self._wait_for_end(timeout)
+        except BaseException:
+            self.stop()
+            self._wait_for_end(timeout)
+            raise
         if self.fatal is not None:
             raise self.fatal
 
@@ -136,9 +159,29 @@ class Callers:
         # then never releases it.
         return bool(self._running)
 
-    def _wait_for_end(self) -> None:
-        while self.wait(0.1):  # Python handles Ctrl-C only while the main thread runs
-            pass
+    def _wait_for_end(self, timeout: float) -> None:
+        while self.wait(_WAIT_STEP):
+            if self._is_overdue(timeout):
+                self._give_up(timeout, "Their threads keep running, because Python cannot end them.")
+                return
+
+    def _is_overdue(self, timeout: float) -> bool:
+        """Return whether no call has ended for `timeout` seconds, at this check and at the previous one.
+
+        One check is not enough: after a pause of the whole process, the calls need a moment to continue.
+        """
+        was_overdue = self._was_overdue
+        self._was_overdue = self._in_flight > 0 and monotonic() - self._last_end > timeout
+        return was_overdue and self._was_overdue
+
+    def _give_up(self, timeout: float, consequence: str) -> None:
+        self.is_stuck = True
+        message = (
+            f"no call has ended for {timeout:g} s; calls that still run: {self._in_flight}. Check that your "
+            "function releases its locks and ends its transaction before every return and after every "
+            f"exception. If the calls are only slow, pass a longer timeout=. {consequence}"
+        )
+        self.stop(AssertionError(message))
 
     async def _run_task(self, caller: int) -> None:
         try:
@@ -182,7 +225,7 @@ class Callers:
             if self.is_fatal(error):
                 self.stop(error)
         finally:
-            call.ended = monotonic()
+            call.ended = self._last_end = monotonic()
             with self.lock:
                 self._in_flight -= 1
                 self._count(call)

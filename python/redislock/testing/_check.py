@@ -8,9 +8,11 @@ one withdrawal, so that even slow users compete for an account's last withdrawal
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import functools
 import inspect
 import secrets
+import threading
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import Result
@@ -42,6 +44,7 @@ def check_strategy(
     users: int = 8,
     duration: float = 1.0,
     amount: int = 3,
+    timeout: float = 10.0,
 ) -> StrategyReport:
     """Call `fn` from many users at the same time. Raise `LostMoneyError` if money was lost.
 
@@ -59,17 +62,21 @@ def check_strategy(
         duration: in seconds. After this time, calls in progress still finish. If only one account was used,
             each user makes one more call, on an account with money for only one withdrawal.
         amount: amount of each withdrawal.
+        timeout: in seconds. If no call ends for this time, the check raises an AssertionError, and does not
+            delete its account. It cancels tasks that are stuck. Threads keep running, but start no further
+            call. The limit does not cover the first call of a blocking `fn`, the methods of `bank`, a blocked
+            or frozen event loop, and threads that a coroutine starts.
 
     Returns:
         A report with `consistency`, `lost`, `throughput` and `latency`.
     """
-    check = _Check(fn, bank, users, duration, amount)
+    check = _Check(fn, bank, users=users, duration=duration, amount=amount, timeout=timeout)
     if _callables.is_async(fn) or check.returns_awaitable():
         return _callables.run_in_new_loop(_run_async(check), "check_strategy_async")
     while check.needs_account():
         try:
             check.create_account()
-            check.run_in_threads()
+            check.run_in_threads(check.timeout)
             check.read_account()
         finally:
             check.delete_account()
@@ -83,35 +90,41 @@ async def check_strategy_async(
     users: int = 8,
     duration: float = 1.0,
     amount: int = 3,
+    timeout: float = 10.0,
 ) -> StrategyReport:
     """Do the same as `check_strategy` in the running event loop, for clients that are bound to it.
 
     The methods of `bank` block, so they are called in another thread.
     """
-    return await _run_async(_Check(fn, bank, users, duration, amount))
+    return await _run_async(_Check(fn, bank, users=users, duration=duration, amount=amount, timeout=timeout))
 
 
 async def _run_async(check: _Check) -> StrategyReport:
     while check.needs_account():
         try:
             await asyncio.to_thread(check.create_account)
-            await check.run_in_tasks()
+            await check.run_in_tasks(check.timeout)
             await asyncio.to_thread(check.read_account)
-        finally:
-            await asyncio.to_thread(check.delete_account)
+        except BaseException:
+            await asyncio.to_thread(check.try_to_delete_account)
+            raise
+        await asyncio.to_thread(check.delete_account)
     return check.finish(blocked=check.count > 1 and check.overlap == 1)
 
 
 class _Check(Callers):
     """The users of one check. They run once for each account."""
 
-    def __init__(self, fn: Callable[..., Any], bank: Bank, users: int, duration: float, amount: int) -> None:
+    def __init__(
+        self, fn: Callable[..., Any], bank: Bank, *, users: int, duration: float, amount: int, timeout: float
+    ) -> None:
         if not callable(fn):
             raise TypeError(f"fn must be a callable with a user and an amount, not {fn!r}")
         users = check_integer("users", users, 1, MAX_USERS)
         amount = check_integer("amount", amount, 1, MAX_AMOUNT)
         duration = check_seconds("duration", duration)
         super().__init__(users)
+        self.timeout = check_seconds("timeout", timeout)
         self._fn = fn
         self._bank = bank
         self._amount = amount
@@ -172,8 +185,20 @@ class _Check(Callers):
         self._records.append(record)
 
     def delete_account(self) -> None:
-        """Delete the current account."""
-        _callables.delete_account(self._bank, self._account)
+        """Delete the current account, unless a stuck transaction may have locked its row."""
+        if not self.is_stuck:
+            _callables.delete_account(self._bank, self._account)
+
+    def try_to_delete_account(self) -> None:
+        """Delete the current account, but wait at most `timeout`.
+
+        Ctrl-C cancels tasks at once, so the check does not learn whether they were stuck.
+        """
+        thread = threading.Thread(
+            target=contextvars.copy_context().run, args=[self.delete_account], daemon=True
+        )
+        thread.start()
+        thread.join(self.timeout)
 
     def calls(self, _caller: int) -> Iterator[Call]:
         """Yield withdrawals until one fails on an empty account, so that all users compete for the last."""

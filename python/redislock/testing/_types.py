@@ -35,6 +35,7 @@ class _Check(Protocol[_Result_co]):
         users: int = ...,
         duration: float = ...,
         amount: int = ...,
+        timeout: float = ...,
     ) -> _Result_co: ...
 
 

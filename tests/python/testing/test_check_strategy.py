@@ -282,6 +282,8 @@ def test_assertion_in_an_async_callable_ends_the_check():
         ({"duration": float("inf")}, ValueError),
         ({"duration": float("nan")}, ValueError),
         ({"duration": "1"}, TypeError),
+        ({"timeout": 0}, ValueError),
+        ({"timeout": "1"}, TypeError),
         ({"fn": "withdraw"}, TypeError),
     ],
 )

@@ -61,7 +61,8 @@ def check_bank(
             results are those of `withdraw`. Default: a transfer is a call of `withdraw` and one of `deposit`.
         plan: the accounts and their operations.
         concurrency: maximum number of calls in flight.
-        timeout: timeout of each run in seconds.
+        timeout: in seconds. A run starts no call after this time. If no call ends for this time, the check
+            raises an AssertionError, as `check_strategy` does.
         fixed_names: use the names in the plan unchanged, for a service that already has these accounts. Their
             balances are overwritten, and the accounts are never deleted.
 
@@ -72,7 +73,7 @@ def check_bank(
         return _callables.run_in_new_loop(_run_async(check), "check_bank_async")
     while True:
         plan_run = check.start()
-        plan_run.run_in_threads()
+        plan_run.run_in_threads(check.timeout)
         if (report := check.finish(plan_run)) is not None:
             return report
 
@@ -99,7 +100,7 @@ async def check_bank_async(
 async def _run_async(check: _Check) -> BankReport:
     while True:
         plan_run = await asyncio.to_thread(check.start)
-        await plan_run.run_in_tasks()
+        await plan_run.run_in_tasks(check.timeout)
         if (report := await asyncio.to_thread(check.finish, plan_run)) is not None:
             return report
 
