@@ -454,14 +454,14 @@ TEST_F(passed_name, requests_in_flight_get_their_replies) {
     reactor& client = connect(name);
     ann.stalls = true;
     name.leads_to = &bob;
-    const auto refused = std::make_shared<change>("b", resend::never);
+    const auto first = std::make_shared<change>("b", resend::never);
     const auto in_flight = std::make_shared<change>("a", resend::never);
-    client.submit(refused);
+    client.submit(first);
     client.submit(in_flight);
     pass(millisecond);
     name.connections[0].connection->reply(not_served);
     pass(400 * millisecond);
-    EXPECT_EQ(outcome_of(*refused), "+bob");
+    EXPECT_EQ(outcome_of(*first), "+bob");
     name.connections[0].connection->reply("+ann\r\n");
     pass(millisecond);
     EXPECT_EQ(outcome_of(*in_flight), "+ann");
