@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Call", "Callers"]
 
-_WAIT_STEP: Final = 0.1  # seconds; Python handles Ctrl-C only while the main thread runs
+_WAIT_STEP: Final = 0.1  # seconds between checks of the timeout; Python also handles Ctrl-C then
 
 
 @dataclasses.dataclass
@@ -73,15 +73,19 @@ class Callers:
         """Number of these calls, by account. A transfer counts for the account that pays."""
         self.overlap = 0
         """Maximum number of calls in flight at the same time."""
-        self.is_stuck = False
-        """Whether a run has given up, because no call has ended within its timeout."""
         self._in_flight = 0
+        self._has_given_up = False  # on calls that were in flight
         self._last_end = 0.0  # of any call; at first, the start of the run
         self._was_overdue = False  # see `_is_overdue`
         self._running: set[int] = set()  # the callers whose threads have not ended
         # `start` acquires this lock, the last thread releases it, and `wait` waits for that. `Thread.join`
         # would be simpler, but if Ctrl-C interrupts it, Python 3.11 and 3.12 take the thread for ended.
         self._busy = threading.Lock()
+
+    @property
+    def may_be_stuck(self) -> bool:
+        """Whether the run has ended before all its calls did. They may be waiting for a lock."""
+        return self._has_given_up or self._in_flight > 0
 
     def calls(self, caller: int, /) -> Iterator[Call]:
         """Yield the calls of the caller with this index. When `yield` returns, the call has been counted."""
@@ -108,14 +112,13 @@ class Callers:
         """
         self._last_end = monotonic()
         async with asyncio.TaskGroup() as group:
-            running = {group.create_task(self._run_task(caller)) for caller in range(self.count)}
-            while running:
-                _, running = await asyncio.wait(running, timeout=_WAIT_STEP)
-                if self._is_overdue(timeout):
-                    self._give_up(timeout, "Their tasks were cancelled.")
-                    self._last_end = monotonic()  # so that the tasks have time to clean up
-                    for task in running:
-                        task.cancel()
+            tasks = {group.create_task(self._run_task(caller)) for caller in range(self.count)}
+            try:
+                await self._wait_for_tasks(tasks, timeout)
+            except asyncio.CancelledError:
+                self._cancel(tasks)
+                await self._wait_for_tasks(tasks, timeout)
+                raise
         if self.fatal is not None:
             raise self.fatal
 
@@ -128,10 +131,10 @@ class Callers:
         try:
             self.start()
             self._last_end = monotonic()  # starting many threads takes time
-            self._wait_for_end(timeout)
+            self._wait_for_threads(timeout)
         except BaseException:
             self.stop()
-            self._wait_for_end(timeout)
+            self._wait_for_threads(timeout)
             raise
         if self.fatal is not None:
             raise self.fatal
@@ -159,11 +162,24 @@ class Callers:
         # then never releases it.
         return bool(self._running)
 
-    def _wait_for_end(self, timeout: float) -> None:
+    def _wait_for_threads(self, timeout: float) -> None:
         while self.wait(_WAIT_STEP):
             if self._is_overdue(timeout):
-                self._give_up(timeout, "Their threads keep running, because Python cannot end them.")
+                self._give_up(timeout, "Their threads keep running, and can disturb later tests.")
                 return
+
+    async def _wait_for_tasks(self, tasks: set[asyncio.Task[None]], timeout: float) -> None:
+        while tasks:
+            _, tasks = await asyncio.wait(tasks, timeout=_WAIT_STEP)
+            if self._is_overdue(timeout):
+                self._give_up(timeout, "The check has cancelled them.")
+                self._cancel(tasks)
+
+    def _cancel(self, tasks: set[asyncio.Task[None]]) -> None:
+        self._has_given_up = True
+        self._last_end = monotonic()  # so that the tasks have time to clean up
+        for task in tasks:
+            task.cancel()
 
     def _is_overdue(self, timeout: float) -> bool:
         """Return whether no call has ended for `timeout` seconds, at this check and at the previous one.
@@ -175,11 +191,11 @@ class Callers:
         return was_overdue and self._was_overdue
 
     def _give_up(self, timeout: float, consequence: str) -> None:
-        self.is_stuck = True
+        self._has_given_up = True
         message = (
-            f"no call has ended for {timeout:g} s; calls that still run: {self._in_flight}. Check that your "
-            "function releases its locks and ends its transaction before every return and after every "
-            f"exception. If the calls are only slow, pass a longer timeout=. {consequence}"
+            f"no call has ended for {timeout:g} s; unfinished calls: {self._in_flight}. {consequence} "
+            "Check that your function releases its locks and ends its transaction before every return and "
+            "after every exception. If the calls are only slow, pass a longer timeout="
         )
         self.stop(AssertionError(message))
 

@@ -8,11 +8,9 @@ one withdrawal, so that even slow users compete for an account's last withdrawal
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import functools
 import inspect
 import secrets
-import threading
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import Result
@@ -62,10 +60,11 @@ def check_strategy(
         duration: in seconds. After this time, calls in progress still finish. If only one account was used,
             each user makes one more call, on an account with money for only one withdrawal.
         amount: amount of each withdrawal.
-        timeout: in seconds. If no call ends for this time, the check raises an AssertionError, and does not
-            delete its account. It cancels tasks that are stuck. Threads keep running, but start no further
-            call. The limit does not cover the first call of a blocking `fn`, the methods of `bank`, a blocked
-            or frozen event loop, and threads that a coroutine starts.
+        timeout: if this many seconds pass in which no call ends, the check raises an AssertionError, and
+            leaves the current account in place. It cancels stuck tasks. Stuck threads keep running, but start
+            no further call. The check can still hang in its first call of an `fn` that is not async, in a
+            method of `bank`, in an event loop that is blocked or whose clock is frozen, in threads that a
+            coroutine starts, and in a coroutine that ignores its cancellation.
 
     Returns:
         A report with `consistency`, `lost`, `throughput` and `latency`.
@@ -105,10 +104,8 @@ async def _run_async(check: _Check) -> StrategyReport:
             await asyncio.to_thread(check.create_account)
             await check.run_in_tasks(check.timeout)
             await asyncio.to_thread(check.read_account)
-        except BaseException:
-            await asyncio.to_thread(check.try_to_delete_account)
-            raise
-        await asyncio.to_thread(check.delete_account)
+        finally:
+            await asyncio.to_thread(check.delete_account)
     return check.finish(blocked=check.count > 1 and check.overlap == 1)
 
 
@@ -186,19 +183,8 @@ class _Check(Callers):
 
     def delete_account(self) -> None:
         """Delete the current account, unless a stuck transaction may have locked its row."""
-        if not self.is_stuck:
+        if not self.may_be_stuck:
             _callables.delete_account(self._bank, self._account)
-
-    def try_to_delete_account(self) -> None:
-        """Delete the current account, but wait at most `timeout`.
-
-        Ctrl-C cancels tasks at once, so the check does not learn whether they were stuck.
-        """
-        thread = threading.Thread(
-            target=contextvars.copy_context().run, args=[self.delete_account], daemon=True
-        )
-        thread.start()
-        thread.join(self.timeout)
 
     def calls(self, _caller: int) -> Iterator[Call]:
         """Yield withdrawals until one fails on an empty account, so that all users compete for the last."""

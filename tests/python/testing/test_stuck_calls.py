@@ -9,13 +9,12 @@ import time
 import pytest
 from shared.processes import programs
 from shared.processes.nested_pytest import run_pytest
-from shared.timing.waiting import wait_until
 
 from redislock import testing
 from redislock.demos.bank import check_bank, check_bank_async
 
 TIMEOUT = 0.3
-STUCK = r"no call has ended for 0\.3 s.* 3\b.*timeout="
+STUCK = r"no call has ended for 0\.3 s\D+ 3\b.*timeout="
 
 
 class Bank:
@@ -74,11 +73,12 @@ def test_stuck_threads_start_no_further_call(name, bank):
             released.wait(60)
         return True
 
-    with pytest.raises(AssertionError, match=f"{STUCK}.*threads keep running"):
+    with pytest.raises(AssertionError, match=STUCK) as caught:
         run_check(name, pay, bank)
     released.set()
     for each in callers:
         each.join()
+    assert "threads keep running" in str(caught.value)
     assert len(callers) == 3
     assert bank.calls[-1] == "init"
 
@@ -168,24 +168,49 @@ def test_pause_of_the_whole_process_is_no_failure():
     programs.finish(program)
 
 
-@pytest.mark.parametrize("is_locked", [False, True])
-async def test_cancelled_check_deletes_its_account_or_gives_up(is_locked, bank):
-    released = threading.Event()
-    if is_locked:
-        bank.delete = lambda _user: released.wait(600)
+async def test_cancelled_check_ends_and_leaves_its_account(bank):
+    """Ctrl-C and pytest-timeout cancel the check. Its calls may be stuck, and so may their cleanup."""
     has_started = asyncio.Event()
 
     async def pay(_user, _amount):
         has_started.set()
-        await asyncio.sleep(600)
+        try:
+            await asyncio.sleep(600)
+        finally:
+            await asyncio.sleep(600)
 
-    check = asyncio.create_task(testing.check_strategy_async(pay, bank=bank, timeout=1))
+    check = asyncio.create_task(testing.check_strategy_async(pay, bank=bank, timeout=TIMEOUT))
     await has_started.wait()
     check.cancel()
     with pytest.raises(asyncio.CancelledError):
         await check
-    released.set()
-    assert bank.calls == ["init"] if is_locked else wait_until(lambda: bank.calls == ["init", "delete"])
+    assert bank.calls == ["init"]
+
+
+def test_second_ctrl_c_ends_the_wait_and_leaves_the_account():
+    printed = programs.run_python("""
+        import os, signal, threading, time, redislock
+        from redislock.testing import check_strategy
+
+        def pay(user, amount):
+            while threading.current_thread() is not threading.main_thread():
+                os.kill(os.getpid(), signal.SIGINT)
+                time.sleep(0.2)
+            return True
+
+        def interrupt(*_):
+            signal.signal(signal.SIGINT, next_handlers.pop(0))
+            raise KeyboardInterrupt
+
+        client = redislock.Client("memory://")
+        next_handlers = [interrupt, signal.SIG_IGN]
+        signal.signal(signal.SIGINT, interrupt)
+        try:
+            check_strategy(pay, bank=client, users=1, timeout=600)
+        except KeyboardInterrupt:
+            print(len(list(client.accounts())))
+    """)
+    assert printed == "1\n"
 
 
 # --- real locks

@@ -61,8 +61,8 @@ def check_bank(
             results are those of `withdraw`. Default: a transfer is a call of `withdraw` and one of `deposit`.
         plan: the accounts and their operations.
         concurrency: maximum number of calls in flight.
-        timeout: in seconds. A run starts no call after this time. If no call ends for this time, the check
-            raises an AssertionError, as `check_strategy` does.
+        timeout: how many seconds the plan may take; after that, no further call starts. If no call ends for
+            this many seconds, the check raises an AssertionError, as `check_strategy` does.
         fixed_names: use the names in the plan unchanged, for a service that already has these accounts. Their
             balances are overwritten, and the accounts are never deleted.
 
