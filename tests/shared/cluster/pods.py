@@ -52,7 +52,7 @@ class Pod(_Node):
 
     def reaches(self, other):
         """Return whether this node is connected to another one, and does not suspect that it has failed."""
-        line = rf"(?m)^{other.id} {other.address}@(?!.*fail).* connected"
+        line = rf"(?m)^{other.id} {other.host}:(?!.*fail).* connected"
         return re.search(line, self.run("CLUSTER NODES")) is not None
 
     def wait_until_ready(self):
