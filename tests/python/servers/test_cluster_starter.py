@@ -174,7 +174,8 @@ def test_killed_master_is_replaced_by_the_sentinels():
         master.wait(1, 30_000)
         deployment.master.kill()
         assert master.get("name") == b"kept"
-        assert find_master(deployment, "shop") == deployment.replicas[0].port
+        # redis-py may have asked another Sentinel, which knew of the failover earlier.
+        wait_until(lambda: find_master(deployment, "shop") == deployment.replicas[0].port)
 
 
 @pytest.mark.timing
