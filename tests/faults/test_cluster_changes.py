@@ -339,10 +339,13 @@ def test_many_clients(cluster, client, user):
     samples, withdrawn = asyncio.run(run())
     assert sum(1000 - client.balance(each) for each in names) == withdrawn
     assert sum(samples[-1]) - sum(samples[0]) <= 5 * count
-    at_once = [
-        now - before for one, two in itertools.pairwise(samples) for before, now in zip(one, two, strict=True)
-    ]
+    by_node = dict(zip(others, zip(*samples, strict=True), strict=True))
+    on_successor = by_node.pop(replica)
+    at_once = [now - before for counts in by_node.values() for before, now in itertools.pairwise(counts)]
     assert max(at_once) <= count / 2
+    # Before a client follows the successor, it asks this node once whether it knows any slots.
+    most_on_others = max(counts[-1] - counts[0] for counts in by_node.values())
+    assert on_successor[-1] - on_successor[0] <= most_on_others + 1.25 * count
 
 
 def port_of_first_master(node):
