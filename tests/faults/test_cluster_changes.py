@@ -16,6 +16,7 @@ from shared.cluster.server_changes import (
     fail_over,
     find_pair,
     pause,
+    replicate,
     resume,
     topology_requests,
 )
@@ -80,13 +81,8 @@ def hold_writes_and_replicate(master, replica):
     Redis may reply before it sends a change to the replica. If it fails in between, the change is lost,
     whatever a client without `acks` does.
     """
-
-    def offset_of(node):
-        return int(read_info(node, "INFO replication")["master_repl_offset"])
-
     assert send_command(master.socket, "CLIENT PAUSE 1000 WRITE") == "OK"
-    written = offset_of(master)
-    wait_until(lambda: offset_of(replica) >= written)
+    replicate(master, replica)
 
 
 @pytest.mark.parametrize(("fault", "limit"), [("killed", 4.6), ("hangs", NODE_TIMEOUT + 2)])

@@ -9,13 +9,11 @@ import time
 
 import pytest
 from shared.cluster.pods import remove, wait_until_healthy
-from shared.cluster.server_changes import fail_over, pause, resume
-from shared.servers.server_version import require_redis
+from shared.cluster.server_changes import fail_over, paused, replicate
 from shared.timing.clocks import needs_shims
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.group import read_info
 
 pytestmark = [pytest.mark.ci, *needs_shims]
 
@@ -30,8 +28,8 @@ _keys = itertools.count()
 class Payer:
     """Withdraws 1 at a time with its own client. After an error, it repeats this payment."""
 
-    def __init__(self, application, *addresses, **options):
-        self.client = application.connect(f"redis+cluster://{','.join(addresses)}", timeout=30, **options)
+    def __init__(self, application, *addresses):
+        self.client = application.connect(f"redis+cluster://{','.join(addresses)}", timeout=30)
         self.paid = 0
         self._key = str(next(_keys))
 
@@ -70,28 +68,10 @@ def balance_on(node):
         return int(node.run(f"GET {client.keys(ACCOUNT)['balance']}"))
 
 
-def replicate(master, *replicas):
-    """Wait until the replicas have all changes."""
-    written = int(read_info(master, "INFO replication")["master_repl_offset"])
-    for each in replicas:
-        wait_until(lambda each=each: int(read_info(each, "INFO replication")["slave_repl_offset"]) >= written)
-
-
 def restart_at_new_address(node, pods):
     node.kill()
     node.move_to(pods.new_host())
     node.start()
-
-
-@contextlib.contextmanager
-def stalled(*nodes):
-    for each in nodes:
-        pause(each)
-    try:
-        yield
-    finally:
-        for each in nodes:
-            resume(each)
 
 
 def check_payments(payer, master):
@@ -182,7 +162,7 @@ def test_former_master_is_cut_off_from_its_stalled_successor(after_takeover):
     assert successor.run(f"CLUSTER FORGET {former.id}") == "OK"
     former.lose_address_of(successor)
     former.start().wait_until_ready()
-    with stalled(successor):
+    with paused(successor):
         check_ignored(payer, former, seconds=1.2)
     check_payments(payer, successor)
 
@@ -190,9 +170,9 @@ def test_former_master_is_cut_off_from_its_stalled_successor(after_takeover):
 def test_url_also_names_the_master_of_another_cluster(pods, application):
     [ours], [other] = pods.start_cluster(), pods.start_cluster()
     Payer(application, other.address).open_account()
-    with stalled(other):
+    with paused(other):
         payer = Payer(application, ours.address, other.address).open_account()
-    with stalled(ours):
+    with paused(ours):
         check_ignored(payer, other, seconds=1.2)
     check_payments(payer, ours)
 
@@ -264,11 +244,11 @@ def test_removed_replica_becomes_the_master_of_another_cluster(pods, application
     master, remaining, removed = pods.start_cluster(replicas=2)
     payer = Payer(application, master.address).open_account()
     remove(removed, [master, remaining])
-    with stalled(master, removed):
+    with paused(master, removed):
         payer.try_until_asked(remaining)
     assert removed.run(f"CLUSTER ADDSLOTS {' '.join(map(str, range(16384)))}") == "OK"
     Payer(application, removed.address).open_account()
-    with stalled(master, remaining):
+    with paused(master, remaining):
         check_ignored(payer, removed, seconds=2.2)
     check_payments(payer, master)
 
@@ -290,7 +270,7 @@ def test_removed_replica_is_no_successor(masters, fault, pods, application):
     payer.try_until_asked(*others, removed)
     remove(removed, others)
     if fault == "stall":
-        with stalled(master):
+        with paused(master):
             payer.keep_trying(1.2)
     else:
         close_connections(master)
@@ -300,13 +280,6 @@ def test_removed_replica_is_no_successor(masters, fault, pods, application):
 
 
 # --- a host name that has passed to another node
-
-
-def announce(node, name):
-    require_redis(7, reason="host names of nodes")
-    settings = f"cluster-announce-hostname {name} cluster-preferred-endpoint-type hostname"
-    assert node.run(f"CONFIG SET {settings}") == "OK"
-    assert node.run("CONFIG REWRITE") == "OK"
 
 
 def wait_until_listed(nodes, master, *replicas):
@@ -321,13 +294,13 @@ def wait_until_listed(nodes, master, *replicas):
 @pytest.mark.parametrize("former_is", ["removed", "a replica"])
 def test_name_passes_to_a_node_that_the_client_does_not_know(former_is, pods, host_names, application):
     [former] = pods.start_cluster()
-    announce(former, NAME)
+    former.announce(NAME)
     host_names.set(NAME, former.host)
     payer = Payer(application, f"{NAME}:{pods.port}").open_account()
     successor = pods.add_replica(former)
     fail_over(successor)
-    announce(former, "former.test")  # it cannot be resolved
-    announce(successor, NAME)
+    former.announce("former.test")  # it cannot be resolved
+    successor.announce(NAME)
     wait_until_listed([former, successor], NAME, "former.test")
     if former_is == "removed":
         remove(former, [successor])
@@ -340,7 +313,7 @@ def same_name(pods, host_names):
     """Two masters, and a replica of the first one that has the host name of its master."""
     nodes = pods.start_cluster(masters=2, replicas=1, config={"cluster-node-timeout": 5000})
     for node, name in zip(nodes, [NAME, "second.test", NAME], strict=True):
-        announce(node, name)
+        node.announce(name)
     host_names.set(NAME, nodes[0].host)
     host_names.set("second.test", nodes[1].host)
     wait_until_listed(nodes, NAME, NAME)
@@ -362,7 +335,7 @@ def test_accounts_include_a_master_whose_replacement_has_its_name(same_name, pod
 def test_no_connection_to_a_former_master_with_the_same_name_is_trusted(pods, host_names, application):
     former, successor = pods.start_cluster(replicas=1)
     for each in (former, successor):
-        announce(each, NAME)
+        each.announce(NAME)
     wait_until_listed([former, successor], NAME, NAME)
     host_names.set(NAME, former.host)
     payer = Payer(application, f"{NAME}:{pods.port}").open_account()

@@ -5,7 +5,7 @@ import random
 import time
 
 import pytest
-from shared.cluster.server_changes import pause, resume
+from shared.cluster.server_changes import paused
 from shared.locks.lock_turns import KINDS, finish_processes, start_processes
 from shared.suite.matrix import LONG, choose_seed
 from shared.timing.waiting import in_background
@@ -30,15 +30,6 @@ def test_slow_commands_of_others_let_no_second_caller_in(own_server, own_raw, tm
             own_raw.eval(slow_script, 0)
         time.sleep(0.3)
     assert finish_processes(processes, log)["lock"] >= 3
-
-
-@contextlib.contextmanager
-def paused(process):
-    pause(process)
-    try:
-        yield
-    finally:
-        resume(process)
 
 
 @contextlib.contextmanager

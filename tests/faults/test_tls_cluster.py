@@ -110,9 +110,8 @@ def test_node_that_the_url_names_needs_its_address(nodes, certificates, applicat
 def test_node_with_a_host_name_needs_this_name(nodes, certificates, host_names, application):
     first, second = nodes
     host_names.set("second.test", second.host)
-    for node, name in [(first, NAME), (second, "second.test")]:
-        settings = f"cluster-announce-hostname {name} cluster-preferred-endpoint-type hostname"
-        assert node.run(f"CONFIG SET {settings}") == "OK"
+    first.announce(NAME)
+    second.announce("second.test")
     wait_until(lambda: "second.test" in first.run("CLUSTER NODES"))
     check_second_is_refused(connect(application, certificates, f"{NAME}:{first.port}"), "mismatch")
 

@@ -92,6 +92,8 @@ std::string all_slots(const std::vector<listing>& master_and_replicas) {
     return "*1\r\n" + range_reply(":0\r\n:16383\r\n", master_and_replicas);
 }
 
+std::string moved_to(const scripted_address& address) { return "-MOVED 3300 " + address.text() + "\r\n"; }
+
 void make_master(scripted_node& node, std::string slots) {
     node.slots = std::move(slots);
     node.refusal.clear();
@@ -100,7 +102,7 @@ void make_master(scripted_node& node, std::string slots) {
 
 void make_replica(scripted_node& node, std::string slots, const scripted_address& master) {
     node.slots = std::move(slots);
-    node.refusal = "-MOVED 3300 " + master.text() + "\r\n";
+    node.refusal = moved_to(master);
     node.is_master = false;
 }
 
@@ -158,6 +160,12 @@ struct recovery : testing::Test {
         while (!operation->finished()) pass(millisecond);
         return outcome_of(*operation);
     }
+    /// Submits a change, and does not wait for it.
+    static std::shared_ptr<change> start(reactor& client, resend policy) {
+        auto operation = std::make_shared<change>("b", policy);
+        client.submit(operation);
+        return operation;
+    }
     /// Returns "+" and the id of the node that has applied the change, or an error.
     std::string pay(reactor& client, resend policy = resend::recorded) {
         return finish(client, std::make_shared<change>("b", policy));
@@ -166,7 +174,7 @@ struct recovery : testing::Test {
     /// ROLE if the master fails.
     void read_slots(reactor& client, scripted_node& master) {
         master.refusal = "-TRYAGAIN\r\n";
-        client.submit(std::make_shared<change>("b", resend::recorded));
+        start(client, resend::recorded);
         pass(500 * millisecond);
         master.refusal.clear();
         pass(second);
@@ -384,8 +392,8 @@ struct passed_name : recovery {
 TEST_F(passed_name, connection_is_replaced_after_each_sign) {
     reactor& client = connect(name);
     for (const auto& refusal :
-         {std::string(not_served), "-MOVED 3300 " + name.text() + "\r\n",
-          "-MOVED 3300 :" + name.port() + "\r\n", "-ASK 3300 " + name.text() + "\r\n"}) {
+         {std::string(not_served), moved_to(name), "-MOVED 3300 :" + name.port() + "\r\n",
+          "-ASK 3300 " + name.text() + "\r\n"}) {
         scripted_node* const former = std::exchange(name.leads_to, name.leads_to == &ann ? &bob : &ann);
         former->refusal = refusal;
         name.leads_to->refusal.clear();
@@ -440,7 +448,7 @@ TEST_F(passed_name, slow_attempt_to_connect_continues) {
     ann = scripted_node("ann");
     name.leads_to = &bob;
     bob.stalls = true;
-    client.submit(std::make_shared<change>("b", resend::recorded));
+    start(client, resend::recorded);
     pass(100 * millisecond);
     name.leads_to = &ann;  // so that the calls with `acks` are refused again and again
     client.submit(std::make_shared<replicated_change>());
@@ -454,10 +462,8 @@ TEST_F(passed_name, requests_in_flight_get_their_replies) {
     reactor& client = connect(name);
     ann.stalls = true;
     name.leads_to = &bob;
-    const auto first = std::make_shared<change>("b", resend::never);
-    const auto in_flight = std::make_shared<change>("a", resend::never);
-    client.submit(first);
-    client.submit(in_flight);
+    const auto first = start(client, resend::never);
+    const auto in_flight = start(client, resend::never);
     pass(millisecond);
     name.connections[0].connection->reply(not_served);
     pass(400 * millisecond);
@@ -494,12 +500,10 @@ TEST_F(same_name, late_reply_of_the_former_master_does_not_count) {
     reactor& client = connect(name);
     ann.stalls = true;
     name.leads_to = &bob;
-    const auto redirected = std::make_shared<change>("b", resend::never);
-    const auto confirmed = std::make_shared<change>("b", resend::never);
-    client.submit(redirected);
-    client.submit(confirmed);
+    const auto redirected = start(client, resend::never);
+    const auto confirmed = start(client, resend::never);
     pass(millisecond);
-    name.connections[0].connection->reply("-MOVED 3300 " + name.text() + "\r\n+ann\r\n");
+    name.connections[0].connection->reply(moved_to(name) + "+ann\r\n");
     pass(second);
     EXPECT_EQ(outcome_of(*redirected), "+bob");
     EXPECT_EQ(code_of(outcome_of(*confirmed)), "outcome_unknown");
@@ -512,26 +516,25 @@ TEST_F(same_name, attempt_to_connect_to_the_former_master_is_given_up) {
     client.submit(waiting);
     pass(millisecond);
     name.leads_to = &bob;
-    client.submit(std::make_shared<change>("b", resend::never));
+    start(client, resend::never);
     pass(millisecond);
-    name.connections[0].connection->reply("-MOVED 3300 " + name.text() + "\r\n");
+    name.connections[0].connection->reply(moved_to(name));
     pass(40 * millisecond);
     EXPECT_EQ(outcome_of(*waiting), "+bob");
 }
 
 TEST_F(same_name, late_reply_does_not_count_soon_after_another_redirection) {
     reactor& client = connect(name);
-    ann.refusal = "-MOVED 3300 " + name.text() + "\r\n";
-    client.submit(std::make_shared<change>("b", resend::never));
+    ann.refusal = moved_to(name);
+    start(client, resend::never);
     pass(millisecond);
     ann.refusal.clear();
     pass(500 * millisecond);
     ann.stalls = true;
-    const auto confirmed = std::make_shared<change>("b", resend::never);
-    client.submit(std::make_shared<change>("b", resend::never));
-    client.submit(confirmed);
+    start(client, resend::never);
+    const auto confirmed = start(client, resend::never);
     pass(300 * millisecond);
-    name.connections.back().connection->reply("-MOVED 3300 " + name.text() + "\r\n+ann\r\n");
+    name.connections.back().connection->reply(moved_to(name) + "+ann\r\n");
     pass(millisecond);
     EXPECT_EQ(code_of(outcome_of(*confirmed)), "outcome_unknown");
 }

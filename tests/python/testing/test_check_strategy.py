@@ -8,6 +8,7 @@ import time
 
 import pytest
 import redis
+from shared.examples.own_bank import Bank
 from shared.processes.programs import python, run, run_python
 from shared.timing.counted_clock import counted_clock  # noqa: F401 - a fixture for all tests
 
@@ -25,27 +26,6 @@ SHORT = {"users": 4, "duration": 0.15}
 def bank(redislock_server):
     with redislock.Client(redislock_server.url, timeout=30) as client:
         yield client
-
-
-class Bank:
-    """Balances in memory, for callables without a client."""
-
-    def __init__(self):
-        self.balances = {}
-        self.lock = threading.Lock()
-
-    def init(self, user, balance):
-        self.balances[user] = balance
-
-    def balance(self, user):
-        return self.balances[user]
-
-    def withdraw(self, user, amount):
-        with self.lock:
-            if self.balances[user] < amount:
-                return False
-            self.balances[user] -= amount
-            return True
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import threading
 import time
 
 import pytest
+from shared.examples.own_bank import Bank
 from shared.processes import programs
 from shared.processes.nested_pytest import run_pytest
 
@@ -17,34 +18,28 @@ TIMEOUT = 0.3
 STUCK = r"no call has ended for 0\.3 s\D+ 3\b.*timeout="
 
 
-class Bank:
-    """Balances in memory. It records which methods the check has called."""
+class RecordingBank(Bank):
+    """Records which methods the check has called."""
 
     def __init__(self):
-        self.balances = {}
+        super().__init__()
         self.calls = []
 
     def init(self, user, balance):
         self.calls.append("init")
-        self.balances[user] = balance
+        super().init(user, balance)
 
     def balance(self, user):
         self.calls.append("balance")
-        return self.balances[user]
+        return super().balance(user)
 
     def delete(self, _user):
         self.calls.append("delete")
 
-    def withdraw(self, user, amount):
-        if self.balances[user] < amount:
-            return False
-        self.balances[user] -= amount
-        return True
-
 
 @pytest.fixture
 def bank():
-    return Bank()
+    return RecordingBank()
 
 
 def run_check(name, function, bank):

@@ -8,6 +8,7 @@ import itertools
 import re
 import secrets
 
+from shared.servers.server_version import require_redis
 from shared.timing.waiting import wait_until
 
 from redislock._servers.cluster import _SETTINGS, _SLOTS, _Node
@@ -63,6 +64,13 @@ class Pod(_Node):
         """Tell this node the address of another one."""
         assert self.run(f"CLUSTER MEET {other.host} {other.port}") == "OK"
 
+    def announce(self, name):
+        """Give this node a host name, and let it list all nodes by their names."""
+        require_redis(7, reason="host names of nodes")
+        settings = f"cluster-announce-hostname {name} cluster-preferred-endpoint-type hostname"
+        assert self.run(f"CONFIG SET {settings}") == "OK"
+        assert self.run("CONFIG REWRITE") == "OK"
+
     def take_over(self):
         """Let this replica become the master, without asking any other node."""
         assert self.run("CLUSTER FAILOVER TAKEOVER") == "OK"
@@ -112,17 +120,17 @@ class Pods:
         wait_until_healthy(nodes, replicas=nodes[masters:])
         return nodes
 
-    def add_replica(self, master, config=None):
+    def add_replica(self, master):
         """Start a node, and return it when it is listed as a replica of `master`."""
         node_id, host = secrets.token_hex(20), self.new_host()
         layout = [f"{node_id} {host}:{self.port}@{self.port + BUS_OFFSET} myself,master - 0 0 0 connected"]
-        replica = self._start(node_id, host, layout, config)
+        replica = self._start(node_id, host, layout)
         replica.meet(master)
         wait_until(lambda: replica.run(f"CLUSTER REPLICATE {master.id}") == "OK")
         wait_until_healthy([master, replica], replicas=[replica])
         return replica
 
-    def _start(self, node_id, host, layout, config):
+    def _start(self, node_id, host, layout, config=None):
         node = Pod(node_id, host, list(layout), config or {}, port=self.port, program=self._program)
         self._started.append(node)
         return node.start()

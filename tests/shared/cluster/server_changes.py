@@ -19,7 +19,7 @@ from redislock._servers.group import read_info
 from redislock._servers.redis import HOST, send_command
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     import pytest
 
@@ -51,6 +51,28 @@ def pause(server: Any) -> None:
 def resume(server: Any) -> None:
     """Let a paused server continue."""
     os.kill(server.pid, signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def paused(*servers: Any) -> Iterator[None]:
+    """Pause these servers during the `with` block."""
+    for each in servers:
+        pause(each)
+    try:
+        yield
+    finally:
+        for each in servers:
+            resume(each)
+
+
+def replicate(master: Any, *replicas: Any) -> None:
+    """Wait until the replicas have all changes that the master has now."""
+
+    def offset_of(server: Any) -> int:
+        return int(read_info(server, "INFO replication")["master_repl_offset"])
+
+    written = offset_of(master)
+    wait_until(lambda: all(offset_of(each) >= written for each in replicas))
 
 
 class Observer:

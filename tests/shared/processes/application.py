@@ -3,7 +3,6 @@
 import functools
 import pickle
 import sys
-import threading
 from collections.abc import Iterator
 
 from shared.processes import programs
@@ -17,7 +16,6 @@ class Application:
     def __init__(self, **variables):
         source = "from shared.processes.application import serve; serve()"
         self._program = programs.start_python(source, text=False, stderr=None, **variables)
-        self._lock = threading.Lock()
 
     def connect(self, url, **options):
         """Make a client in this process."""
@@ -25,10 +23,9 @@ class Application:
 
     def call(self, client, method, *arguments, **options):
         """Call a method of the client with this number. Return its result, or raise its error."""
-        with self._lock:
-            pickle.dump((client, method, arguments, options), self._program.stdin)
-            self._program.stdin.flush()
-            result = pickle.load(self._program.stdout)
+        pickle.dump((client, method, arguments, options), self._program.stdin)
+        self._program.stdin.flush()
+        result = pickle.load(self._program.stdout)
         if isinstance(result, redislock.Error):
             raise result
         return result
