@@ -1,33 +1,42 @@
-"""This version continues the work on data that an earlier one has stored: the files in `sample`.
+"""This version continues the work on the data of each stored format: the folders in `sample`.
 
-If a test fails, a format has changed: see "Releases" in CONTRIBUTING.md. The server's clock is set to the day
-of the sample, so that nothing in it expires as the years pass.
+If a test fails, see "Stored formats" in CONTRIBUTING.md. Never change a sample. The server's clock is set to
+the day of the samples, so that nothing in them expires as the years pass.
 """
 
 import contextlib
 import json
 import os
-import re
-import socket
-import sqlite3
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 import redis
-from shared.relay.relay_steps import finish
-from shared.servers.all_keys import read_all
+from shared.relay.relay_steps import changes, execute, finish, on_both_databases
+from shared.servers.samples import (
+    describe_keys,
+    describe_tables,
+    dump_keys,
+    dump_tables,
+    load_keys,
+    load_tables,
+)
 from shared.servers.sql_query import query
 from shared.timing.clocks import needs_shims
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
+from redislock import sql
 from redislock._relay.relay import Relay
+from redislock._servers.cluster import TemporaryCluster
 
 pytestmark = needs_shims
 
-KEYS = Path(__file__).parent / "sample" / "redis.json"
-TABLES = KEYS.with_name("relay.sql")
+FORMAT = 1
+"""The format that this version writes."""
+SAMPLES = Path(__file__).parent / "sample"
+NEWEST = SAMPLES / f"format-{FORMAT}"
 WRITTEN_AT = datetime(2026, 6, 15, 12, tzinfo=UTC)
 NEXT_WEEK = WRITTEN_AT + timedelta(days=7)
 HOUR = 3600
@@ -58,14 +67,25 @@ def bank(server_with_clock):
 
 
 @pytest.fixture
-def sqlite(tmp_path):
-    with contextlib.closing(sqlite3.connect(tmp_path / "relay.db")) as connection:
-        yield connection
+def cluster_of_one():
+    """A client of a cluster with one master, and a redis-py client of this master."""
+    with (
+        TemporaryCluster(masters=1) as cluster,
+        redislock.Client(cluster.url, prefix="bank", change_stream=True, timeout=30) as client,
+        redis.Redis(port=cluster.nodes[0].port, decode_responses=True, protocol=2) as master,
+    ):
+        yield client, master
 
 
-@pytest.fixture
-def database(tmp_path):
-    return f"sqlite:///{tmp_path / 'relay.db'}"
+def dialect_of(database):
+    return database.partition(":")[0]
+
+
+def read_json(path):
+    return json.loads(path.read_bytes())
+
+
+# ---- This version writes the newest format
 
 
 def store_budgets(shop):
@@ -105,6 +125,28 @@ def store_coordination(shop):
     shop.rate_limit("mails", 3, per=24 * HOUR).acquire(2)
 
 
+@contextlib.contextmanager
+def lock_with_waiters(shop):
+    """Two threads wait for a lock."""
+
+    def wait():
+        with shop.lock("wanted", wait=60):
+            pass
+
+    waiters = []
+    with shop.lock("wanted", lease=HOUR, auto_renew=False):
+        for _ in range(2):
+            waiters.append(in_background(wait))
+            wait_until(lambda: count_waiters(shop) == len(waiters))
+        yield
+    for waiter in waiters:
+        waiter.result(60)
+
+
+def count_waiters(shop):
+    return sum(lock.waiting for lock in shop.locks())
+
+
 def store_with_relay(bank, database):
     with Relay(bank, database) as relay:
         bank.init("eve", 500)
@@ -112,55 +154,92 @@ def store_with_relay(bank, database):
     bank.withdraw("eve", 20, idempotency_key="fee")  # stays in the stream
 
 
-def dump(raw):
-    return {key: {"type": raw.type(key), "ttl_ms": ttl, "value": value} for key, value, ttl in read_all(raw)}
+def store_sql_accounts(database):
+    with sql.connect(database, timeout=30) as client:
+        client.migrate()
+        client.reset({"ann": 1000, "bob": 0})
+        client.withdraw("ann", 30, idempotency_key="book")
+        client.withdraw("bob", 5, idempotency_key="refused")
+        client.transfer("ann", "bob", 100, idempotency_key="rent")
+        client.deposit("bob", 7, idempotency_key="gift")
 
 
-def save(keys, sqlite):
-    text = json.dumps(keys, indent=1, sort_keys=True)
-    KEYS.write_text(text.replace(f'"{socket.gethostname()}:', '"host:') + "\n", encoding="utf-8")
-    TABLES.write_text("\n".join(sqlite.iterdump()) + "\n", encoding="utf-8")
+def save_if_new(name, text):
+    """Write a file of a new format's sample, if the developer asks for it."""
+    if os.environ.get("REDISLOCK_WRITE_SAMPLE") and not (NEWEST / name).exists():
+        NEWEST.mkdir(exist_ok=True)
+        (NEWEST / name).write_text(text, encoding="utf-8")
 
 
-def load_key(raw, key, stored):
-    value = stored["value"]
-    match stored["type"]:
-        case "string":
-            raw.set(key, value)
-        case "hash":
-            raw.hset(key, mapping=value)
-        case "list":
-            raw.rpush(key, *value)
-        case "zset":
-            raw.zadd(key, dict(zip(value[::2], value[1::2], strict=True)))
-        case "stream":
-            for entry_id, fields in value:
-                raw.execute_command("XADD", key, entry_id, *fields)
-    if stored["ttl_ms"] > 0:
-        raw.pexpire(key, stored["ttl_ms"])
+def check_format(name, written, sampled):
+    """Compare the formats of the keys or tables that this version writes with those of a sample's file."""
+    additions = read_json(SAMPLES / "additions.json").get(name, {})
+    expected = additions | sampled
+    kept = {item: written.get(item) for item in expected}
+    assert kept == expected, 'a format has changed; see "Stored formats" in CONTRIBUTING.md'
+    added = {item: written[item] for item in written.keys() - expected.keys()}
+    assert not added, f"if older versions can ignore it, add to additions.json: {json.dumps({name: added})}"
 
 
-@pytest.fixture
-def sample(raw, sqlite, go_to):
-    go_to(60)
-    for key, stored in json.loads(KEYS.read_bytes()).items():
-        load_key(raw, key, stored)
-    sqlite.executescript(TABLES.read_text(encoding="utf-8"))
+def check_keys(name, keys):
+    save_if_new(name, json.dumps(keys, indent=1, sort_keys=True) + "\n")
+    check_format(name, describe_keys(keys), describe_keys(read_json(NEWEST / name)))
 
 
-def without_random_ids(keys):
-    return {re.sub(r"[0-9a-f]{32}", "", key) for key in keys}
-
-
-def test_sample_has_the_keys_that_this_version_writes(raw, shop, bank, database, sqlite, go_to):
+def test_this_version_writes_the_keys_of_the_sample(raw, shop, go_to):
     go_to(0)
     store_budgets(shop)
     store_coordination(shop)
+    with lock_with_waiters(shop):
+        keys = dump_keys(raw)
+    check_keys("server.json", keys)
+
+
+@pytest.mark.ci
+def test_this_version_writes_the_parts_of_the_sample(cluster_of_one):
+    bank, master = cluster_of_one
+    for name in ("ann", "bob"):
+        bank.init(name, 500)
+        bank.withdraw(name, 20, idempotency_key="fee")
+    check_keys("cluster.json", dump_keys(master))
+
+
+@on_both_databases
+def test_this_version_writes_the_tables_of_the_sample(raw, bank, database, go_to, tmp_path):
+    go_to(0)
     store_with_relay(bank, database)
-    written = dump(raw)
-    if os.environ.get("REDISLOCK_WRITE_SAMPLE"):
-        save(written, sqlite)
-    assert without_random_ids(written) == without_random_ids(json.loads(KEYS.read_bytes()))
+    store_sql_accounts(database)
+    dialect, written = dialect_of(database), describe_tables(database)
+    save_if_new(f"{dialect}.sql", dump_tables(database, tmp_path / "dump.sql"))
+    check_keys(f"{dialect}.json", dump_keys(raw))
+
+    if dialect == "sqlite":
+        database = f"sqlite:///{tmp_path}/sample.db"
+    else:
+        execute(database, "DROP SCHEMA public CASCADE", "CREATE SCHEMA public")
+    load_tables(database, (NEWEST / f"{dialect}.sql").read_text(encoding="utf-8"))
+    check_format(f"{dialect}.sql", written, describe_tables(database))
+
+
+# ---- This version opens every format
+
+
+@pytest.fixture(params=[f"format-{number}" for number in range(1, FORMAT + 1)])
+def folder(request):
+    return SAMPLES / request.param
+
+
+@pytest.fixture
+def sample(folder, raw, go_to):
+    go_to(60)
+    load_keys(raw, read_json(folder / "server.json"))
+
+
+@pytest.fixture
+def sample_with_tables(folder, raw, database, go_to):
+    go_to(60)
+    load_keys(raw, read_json(folder / f"{dialect_of(database)}.json"))
+    load_tables(database, (folder / f"{dialect_of(database)}.sql").read_text(encoding="utf-8"))
 
 
 def test_balances_and_histories(sample, shop):
@@ -202,13 +281,26 @@ def test_stock(sample, shop):
 
 def test_locks(sample, shop, go_to):
     fences = [holder.fence for lock in shop.locks() for holder in lock.holders]
-    assert len(fences) == 4
+    assert len(fences) == 5
     wanted = [*locks(shop), shop.rw_lock("read", wait=0).write()]
     assert not any(lock.acquire() for lock in wanted)
     go_to(1.5 * HOUR)
     for lock in wanted:
         with lock as held:
             assert held.fence > max(fences)
+
+
+def test_waiters_keep_their_places(sample, shop, raw):
+    lock = "shop:redislock:{wanted}"
+    [channel] = raw.zrange(f"{lock}:redislock:t:alive", 0, -1)
+    raw.zadd(f"{lock}:redislock:t:alive", {channel: NEXT_WEEK.timestamp() * 1000})  # their process still runs
+    assert count_waiters(shop) == 2
+    with raw.pubsub() as process:
+        process.subscribe(channel)
+        assert process.get_message(timeout=30)["type"] == "subscribe"
+        raw.delete(lock)  # the lease ends
+        assert not shop.lock("wanted", wait=0).acquire()
+        assert process.get_message(timeout=30)["type"] == "message"
 
 
 def test_once_entities_and_rate_limits(sample, shop):
@@ -223,15 +315,42 @@ def test_relay_copies_the_stream(sample, shop, tmp_path):
     database = f"sqlite:///{tmp_path / 'shop.db'}"
     with Relay(shop, database) as relay:
         finish(relay)
-    changes = query(database, "SELECT account, amount, balance, request, memo FROM redislock_account_changes")
-    assert ("ann", -30, 970, "book", "a gift") in changes
+    rows = query(database, "SELECT account, amount, balance, request, memo FROM redislock_account_changes")
+    assert ("ann", -30, 970, "book", "a gift") in rows
     assert query(database, "SELECT order_id, sku, qty, user_id FROM redislock_orders") == [
         ("order", "lamp", 2, "ann")
     ]
 
 
-def test_relay_continues_its_table(sample, bank, database):
+@pytest.mark.ci
+def test_relay_copies_the_parts_of_a_cluster(folder, cluster_of_one, database):
+    bank, master = cluster_of_one
+    load_keys(master, read_json(folder / "cluster.json"))
+    assert bank.withdraw("ann", 20, idempotency_key="fee").replayed
+    assert bank.deposit("bob", 1)
     with Relay(bank, database) as relay:
         finish(relay)
-    changes = query(database, "SELECT amount, balance FROM redislock_account_changes ORDER BY entry_id")
-    assert changes == [(500, 500), (-20, 480)]
+    rows = changes(database, "account, balance")
+    assert [balance for account, balance in rows if account == "ann"] == [500, 480]
+    assert [balance for account, balance in rows if account == "bob"] == [500, 480, 481]
+
+
+@on_both_databases
+def test_relay_continues_its_table(sample_with_tables, bank, database):
+    with Relay(bank, database) as relay:
+        finish(relay)
+    assert changes(database, "amount, balance") == [(500, 500), (-20, 480)]
+
+
+@on_both_databases
+def test_sql_accounts(sample_with_tables, database):
+    # The database has the real clock.
+    execute(database, f"UPDATE redislock_requests SET expires_ms = {round((time.time() + HOUR) * 1000)}")
+    with sql.connect(database, timeout=30) as client:
+        client.migrate()
+        assert client.withdraw("ann", 30, idempotency_key="book").balance == 970
+        assert client.withdraw("bob", 5, idempotency_key="refused").status == "insufficient"
+        assert client.transfer("ann", "bob", 100, idempotency_key="rent").replayed
+        assert client.outcome("bob", "gift").balance == 107
+        assert client.deposit("ann", 5).balance == 875
+        assert [entry.amount for entry in client.history("ann")] == [5, -100, -30]
