@@ -1,4 +1,8 @@
-"""Connections to the relay's database: everything that differs between PostgreSQL and SQLite."""
+"""Connections to the relay's database: everything that differs between PostgreSQL and SQLite.
+
+Nothing may outlast a transaction in PostgreSQL's session. A pool such as PgBouncer gives the session to the
+application next.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +26,16 @@ if TYPE_CHECKING:
 _ROWS_FOR_COPY: Final = 200  # for fewer rows, one statement with JSON is faster than a temporary table
 _ROWS_IN_PART: Final = 10_000
 _COPY_TYPES: Final = {str: "text", int: "int8"}
-_SETTINGS: Final = """
-SET application_name = 'redislock relay';
-SET default_transaction_isolation = 'read committed';
-SET lock_timeout = '1s';
-SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
+_BEGIN: Final = """
+BEGIN ISOLATION LEVEL READ COMMITTED;
+SET LOCAL application_name = 'redislock relay';
+SET LOCAL lock_timeout = '1s';
+SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
 """
-_SETTINGS_FOR_READING: Final = """
-SET application_name = 'redislock audit';
-SET default_transaction_read_only = on;
-SET lock_timeout = '{}s'
+_BEGIN_READ_ONLY: Final = """
+BEGIN READ ONLY;
+SET LOCAL application_name = 'redislock audit';
+SET LOCAL lock_timeout = '{:g}s'
 """
 # A relay that freezes before its commit blocks the others, which insert the same rows.
 _END_FROZEN_RELAYS: Final = """
@@ -55,6 +59,16 @@ class _Connection(psycopg.Connection[Any]):
     seconds = 0.0
     """How long the server may be silent."""
     open_another: Callable[[], _Connection] | None = None
+    _server_process: int | None = None
+
+    def begin(self, *, only_reads: bool) -> None:
+        """Begin a transaction, and note its process. Behind a pool, each one can have another."""
+        begin = _BEGIN_READ_ONLY.format(self.seconds) if only_reads else _BEGIN
+        self._server_process = None
+        cursor = self.execute(f"{begin}; SELECT pg_backend_pid()")
+        while cursor.nextset():
+            pass
+        [(self._server_process,)] = cursor.fetchall()
 
     def wait(self, gen: Any, *arguments: Any, **options: Any) -> Any:
         """Run one exchange with the server. psycopg calls this for each of them."""
@@ -82,7 +96,7 @@ class _Connection(psycopg.Connection[Any]):
     def _is_working(self) -> bool:
         if self.open_another is not None:
             with contextlib.suppress(psycopg.Error), self.open_another() as other:
-                return other.execute(_IS_WORKING, [self.info.backend_pid]).fetchone() is not None
+                return other.execute(_IS_WORKING, [self._server_process]).fetchone() is not None
         return False
 
 
@@ -116,19 +130,20 @@ class Database:
     def read(self, query: sa.Select[Any]) -> Sequence[sa.Row[Any]]:
         """Return the rows of a query. It blocks no other relay."""
         with self._connect() as connection:
+            self._begin(connection)
             return connection.execute(query).all()
 
     def read_in_parts(self, query: sa.Select[Any]) -> Iterator[Sequence[sa.Row[Any]]]:
         """Yield the rows of a query, some thousand at a time. All of them are from one moment."""
         with self._connect() as connection:
-            connection.exec_driver_sql("BEGIN")  # PostgreSQL's cursors need a transaction
+            self._begin(connection)
             yield from connection.execution_options(yield_per=_ROWS_IN_PART).execute(query).partitions()
 
     @contextlib.contextmanager
     def transaction(self) -> Iterator[sa.Connection]:
         """Commit what the `with` block writes, unless it raises an exception."""
         with self._connect() as connection:
-            connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else "BEGIN")
+            self._begin(connection, writes=True)
             yield connection
             connection.commit()
 
@@ -154,22 +169,34 @@ class Database:
                 if not self._has_table:
                     self._prepare_table(connection)
                 yield connection
-        except (sa.exc.DBAPIError, psycopg.Error) as error:
+        except (sa.exc.DBAPIError, psycopg.Error, sqlite3.Error) as error:
             self._has_table = False  # somebody may have replaced the database
             self.close()  # after a switchover, only a new connection reaches the new primary
             raise self._explain(getattr(error, "orig", error)) from None
 
+    def _begin(self, connection: sa.Connection, *, writes: bool = False) -> None:
+        """Begin a transaction. Unless it is committed, the end of `_connect` rolls it back."""
+        connection.begin()  # sends nothing, because the drivers are in autocommit mode
+        driver: Any = connection.connection.driver_connection
+        if self._is_sqlite:
+            driver.execute("BEGIN IMMEDIATE" if writes else "BEGIN")
+        else:
+            driver.begin(only_reads=self._only_reads)
+
     def _prepare_table(self, connection: sa.Connection) -> None:
         """Create the table if it is missing. Refuse one that lacks a column."""
         table = self._table
+        self._begin(connection)
         if not sa.inspect(connection).has_table(table.name):
             if self._only_reads:
                 raise redislock.ServerError(f"the database {self.url} has no table {table.name}")
-            lock = "BEGIN; SELECT pg_advisory_xact_lock(hashtext('redislock relay'))"
-            connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else lock)
+            connection.rollback()
+            self._begin(connection, writes=True)
+            if not self._is_sqlite:
+                connection.exec_driver_sql("SELECT pg_advisory_xact_lock(hashtext('redislock relay'))")
             table.create(connection, checkfirst=True)
-            connection.commit()
         existing = {column["name"] for column in sa.inspect(connection).get_columns(table.name)}
+        connection.commit()
         if missing := [column.name for column in table.c if column.name not in existing]:
             raise redislock.ServerError(
                 f"{table.name} in {self.url} lacks these columns: {', '.join(missing)}; add them, or use the "
@@ -202,14 +229,13 @@ def _to_dicts(table: sa.Table, rows: Sequence[Sequence[Any]]) -> list[dict[str, 
 
 
 def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> str:
-    """Copy rows to an empty temporary table, and return its name. COPY itself cannot skip existing rows.
+    """Copy rows to a table that ends with the transaction, and return its name. COPY cannot skip rows.
 
     It has only the relay's columns, because a column that the user has added may refuse NULL.
     """
-    name, columns = f"{table.name}_batch", ", ".join(table.c.keys())
+    name, columns = f"{table.name}_rows", ", ".join(table.c.keys())
     connection.exec_driver_sql(
-        f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} AS SELECT {columns} FROM {table.name} WITH NO DATA; "  # noqa: S608 - our names
-        f"TRUNCATE pg_temp.{name}"
+        f"CREATE TEMPORARY TABLE {name} ON COMMIT DROP AS SELECT {columns} FROM {table.name} WITH NO DATA"  # noqa: S608 - our names
     )
     driver: Any = connection.connection.driver_connection
     statement = f"COPY pg_temp.{name} FROM STDIN (FORMAT binary)"
@@ -278,7 +304,6 @@ def _open_postgres(url: str, timeout: float, *, only_reads: bool) -> tuple[sa.En
         connection.open_another = open_connection
         try:
             _check_encoding(connection, show_postgres(given))
-            connection.execute(_SETTINGS_FOR_READING.format(seconds) if only_reads else _SETTINGS)
         except BaseException:
             connection.close()
             raise

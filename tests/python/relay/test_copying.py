@@ -172,14 +172,14 @@ def test_full_server_is_trimmed(relay, raw, database, ann_has_100):
 
 
 @on_postgres
-def test_session_keeps_only_the_last_batch_and_no_prepared_statement(relay, raw):
+def test_session_keeps_no_batch_and_no_prepared_statement(relay, raw):
     def count(table):
-        return relay.database.read(sa.select(sa.func.count()).select_from(sa.table(table)))[0][0]
+        return relay.database.read(sa.select(sa.func.count()).select_from(sa.text(table)))[0][0]
 
     for _ in range(10):
         raw.execute_command("XADD", STREAM, "*", *["user", "ann"] * 300)
         finish(relay)
-    assert (count("redislock_account_changes_batch"), count("pg_prepared_statements")) == (300, 0)
+    assert (count("pg_class WHERE relpersistence = 't'"), count("pg_prepared_statements")) == (0, 0)
 
 
 @on_both_databases

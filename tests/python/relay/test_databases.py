@@ -21,6 +21,7 @@ from shared.relay.relay_steps import (
     finish,
     on_both_databases,
     on_postgres,
+    slow_down_inserts,
 )
 from shared.servers.sql_query import query
 from shared.servers.standby import start_primary_and_standby, wait_for_standby
@@ -46,8 +47,9 @@ def freeze(*arguments, **options):
     os.kill(os.getpid(), signal.SIGSTOP)
     return original(*arguments, **options)
 
-setattr(owner, name, freeze)
 with redislock.Client(url) as client, Relay(client, database) as relay:
+    relay.database.check()
+    setattr(owner, name, freeze)
     assert relay.drain(60), relay.error
 """
 
@@ -87,12 +89,7 @@ def test_relay_with_a_slow_connection_is_not_taken_for_a_frozen_one(relay, raw, 
 
 @pytest.fixture
 def slow_inserts(relay, database):
-    execute(
-        database,
-        "CREATE FUNCTION slow() RETURNS trigger AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END' "
-        "LANGUAGE plpgsql",
-        "CREATE TRIGGER slow AFTER INSERT ON redislock_account_changes FOR EACH ROW EXECUTE FUNCTION slow()",
-    )
+    slow_down_inserts(database)
 
 
 @on_postgres

@@ -3,16 +3,14 @@
 import asyncio
 import contextlib
 import functools
-import os
 import re
-import shutil
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
 import sqlalchemy as sa
 from shared.clients.sql_adapters import POSTGRES_STRATEGIES
-from shared.processes import programs
+from shared.servers.pgbouncer import start_pgbouncer
 from shared.servers.sql_query import query
 from shared.timing.waiting import in_background, wait_until
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -20,7 +18,6 @@ from sqlalchemy.orm import Session
 
 import redislock
 from redislock import sql
-from redislock._servers.redis import check_port
 from redislock.sql import asyncio as async_sql
 
 GUIDE = Path(__file__).parents[3] / "docs" / "how-to" / "sql.md"
@@ -343,21 +340,7 @@ def test_the_query_of_the_guide_shows_who_blocks_a_withdrawal(client, engine, ur
 @pytest.fixture
 def pgbouncer(postgres, tmp_path):
     """The URL of a PgBouncer in transaction mode, with two connections to PostgreSQL."""
-    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
-    if program is None and os.environ.get("REDISLOCK_TEST_ALL") != "1":
-        pytest.skip("pgbouncer is not installed")
-    port, settings = check_port(0), tmp_path / "pgbouncer.ini"
-    settings.write_text(
-        f"[databases]\npostgres = host={postgres.data} user=postgres\n"
-        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-        "pool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\n"
-    )
-    as_user = ["--user", postgres.data.owner()] if os.geteuid() == 0 else []  # it refuses to run as root
-    programs.start([program, "--quiet", *as_user, settings])
-    url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
-    with sql.connect(url) as client:
-        wait_until(client.health)
-    return url
+    return start_pgbouncer(postgres, tmp_path)
 
 
 @pytest.mark.ci

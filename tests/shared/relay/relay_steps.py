@@ -38,6 +38,16 @@ def execute(url, *statements):
             connection.execute(each)
 
 
+def slow_down_inserts(database):
+    """Let each row take three seconds, on PostgreSQL."""
+    execute(
+        database,
+        "CREATE FUNCTION slow() RETURNS trigger AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END' "
+        "LANGUAGE plpgsql",
+        "CREATE TRIGGER slow AFTER INSERT ON redislock_account_changes FOR EACH ROW EXECUTE FUNCTION slow()",
+    )
+
+
 def before_next(monkeypatch, owner, method, action):
     """Call `action` before the next call of a method, as if the caller froze there."""
     original = getattr(owner, method)
