@@ -8,7 +8,8 @@ are used. The option `-p no:redislock` disables the plugin.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+import os
+from typing import TYPE_CHECKING, TextIO
 
 import pytest
 
@@ -38,12 +39,20 @@ __all__ = [
     "redislock_server",
 ]
 
+_uncaptured_stderr: list[TextIO] = []  # of each running pytest; a check that hangs prints to the last one
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Declare ``--redislock-url``, which can also be set in the configuration file."""
     text = "Redis server for the fixtures of redislock, with an empty database. Default: a temporary server."
     parser.getgroup("redislock").addoption("--redislock-url", metavar="URL", help=text)
     parser.addini("redislock_url", text)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Keep a copy of standard error, which pytest does not capture during this hook."""
+    _uncaptured_stderr.append(os.fdopen(os.dup(2), "w", encoding="utf-8", errors="backslashreplace"))
+    config.add_cleanup(lambda: _uncaptured_stderr.pop().close())
 
 
 def _given_url(config: pytest.Config) -> str:

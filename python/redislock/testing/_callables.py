@@ -6,15 +6,12 @@ import asyncio
 import inspect
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from redislock import CorruptBalanceError, WrongTypeError
 from redislock._base.clock import monotonic
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
-    from redislock.testing._types import Bank
-
-__all__ = ["delete_account", "is_async", "name_of", "new_loop", "read_balance", "run_in_new_loop"]
+__all__ = ["is_async", "name_of", "new_loop", "run_in_new_loop"]
 
 _T = TypeVar("_T")
 
@@ -30,22 +27,6 @@ def name_of(function: Any) -> str:
     if inspect.ismethod(function) and not inspect.isclass(function.__self__):
         return f"{type(function.__self__).__qualname__}.{function.__name__}"  # not the base class that has it
     return str(getattr(function, "__qualname__", None) or function)
-
-
-def read_balance(bank: Bank, account: str) -> tuple[int | None, str]:
-    """Return the balance, and why it cannot be read; the reason is empty if it can."""
-    try:
-        return bank.balance(account), ""
-    except CorruptBalanceError:
-        return None, "the balance is not a number"
-    except WrongTypeError as error:
-        return None, str(error)
-
-
-def delete_account(bank: Bank, account: str) -> None:
-    """Delete an account, if the bank has a method for this."""
-    if (delete := getattr(bank, "delete", None)) is not None:
-        delete(account)
 
 
 def new_loop() -> asyncio.AbstractEventLoop:

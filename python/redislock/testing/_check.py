@@ -11,17 +11,21 @@ import asyncio
 import functools
 import inspect
 import secrets
+import warnings
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock import Result
+from redislock import LockLostError, Result
 from redislock._base.arguments import check_integer, check_seconds
 from redislock._base.clock import monotonic
 from redislock._base.limits import MAX_BALANCE
+from redislock._base.log import show_names
+from redislock._locks import holds
 from redislock.load._callers import Call, Callers
 from redislock.load._consistency import AccountRecord, check_account, combine
 from redislock.load._report import Latency
 from redislock.testing import _callables
 from redislock.testing._report import LostMoneyError, StrategyReport
+from redislock.testing._watched_bank import WatchedBank
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -33,6 +37,7 @@ __all__ = ["check_strategy", "check_strategy_async"]
 MAX_USERS: Final = 1000
 MAX_CALLS: Final = 16  # the larger accounts have money for about this many withdrawals per user
 MAX_AMOUNT: Final = MAX_BALANCE // (MAX_CALLS * MAX_USERS + 1)  # so that the initial balance fits
+_SHOWN_LOCKS: Final = 3
 
 
 def check_strategy(
@@ -45,6 +50,9 @@ def check_strategy(
     timeout: float = 10.0,
 ) -> StrategyReport:
     """Call `fn` from many users at the same time. Raise `LostMoneyError` if money was lost.
+
+    Issues a RuntimeWarning if the check passes, but a lock of redislock that was acquired meanwhile is still
+    held.
 
     Args:
         fn: ``fn(user, amount)`` must return True if it has withdrawn the amount and False if not, or a
@@ -64,22 +72,19 @@ def check_strategy(
             leaves the current account in place. It cancels stuck tasks. Stuck threads keep running, but start
             no further call. The check can still hang in its first call of an `fn` that is not async, in a
             method of `bank`, in an event loop that is blocked or whose clock is frozen, in threads that a
-            coroutine starts, and in a coroutine that ignores its cancellation.
+            coroutine starts, and in a coroutine that ignores its cancellation. If a method of `bank` takes
+            this long, the likely cause is printed to standard error, even if pytest captures it.
 
     Returns:
         A report with `consistency`, `lost`, `throughput` and `latency`.
     """
     check = _Check(fn, bank, users=users, duration=duration, amount=amount, timeout=timeout)
     if _callables.is_async(fn) or check.returns_awaitable():
-        return _callables.run_in_new_loop(_run_async(check), "check_strategy_async")
-    while check.needs_account():
-        try:
-            check.create_account()
-            check.run_in_threads(check.timeout)
-            check.read_account()
-        finally:
-            check.delete_account()
-    return check.finish()
+        report = _callables.run_in_new_loop(_run_async(check), "check_strategy_async")
+    else:
+        report = _run(check)
+    check.warn_of_held_locks()
+    return report
 
 
 async def check_strategy_async(
@@ -95,7 +100,21 @@ async def check_strategy_async(
 
     The methods of `bank` block, so they are called in another thread.
     """
-    return await _run_async(_Check(fn, bank, users=users, duration=duration, amount=amount, timeout=timeout))
+    check = _Check(fn, bank, users=users, duration=duration, amount=amount, timeout=timeout)
+    report = await _run_async(check)
+    check.warn_of_held_locks()
+    return report
+
+
+def _run(check: _Check) -> StrategyReport:
+    while check.needs_account():
+        try:
+            check.create_account()
+            check.run_in_threads(check.timeout)
+            check.read_account()
+        finally:
+            check.delete_account()
+    return check.finish()
 
 
 async def _run_async(check: _Check) -> StrategyReport:
@@ -123,13 +142,16 @@ class _Check(Callers):
         super().__init__(users)
         self.timeout = check_seconds("timeout", timeout)
         self._fn = fn
-        self._bank = bank
+        self._bank = WatchedBank(bank, self.timeout)
         self._amount = amount
         self._duration = duration
         self._started = 0.0
         self._account = ""
         self._initial_balance = 0  # of this account
         self._records: list[AccountRecord] = []
+        self._lost_lock: LockLostError | None = None  # the first one that a call has raised
+        self._earlier_locks = _held_locks()
+        self._held_locks_note = ""
 
     def returns_awaitable(self) -> bool:
         """Call the function once, on a separate account, to find out whether it returns an awaitable."""
@@ -157,7 +179,7 @@ class _Check(Callers):
         self._account = f"check-{secrets.token_hex(6)}"
         remainder = self._amount - 1  # too small for another withdrawal, which must be refused
         self._initial_balance = self._amount * self._allowed_withdrawals() + remainder
-        self._bank.init(self._account, self._initial_balance)
+        self._bank.create(self._account, self._initial_balance)
 
     def _allowed_withdrawals(self) -> int:
         """Return how many withdrawals the next account allows. Two kinds of accounts take turns."""
@@ -169,7 +191,7 @@ class _Check(Callers):
     def read_account(self) -> None:
         """Record the balance of the current account, and what was withdrawn from it."""
         account = self._account
-        end, unreadable = _callables.read_balance(self._bank, account)
+        end, unreadable = self._bank.read(account)
         record = AccountRecord(
             user=account,
             start=self._initial_balance,
@@ -184,7 +206,7 @@ class _Check(Callers):
     def delete_account(self) -> None:
         """Delete the current account, unless a stuck transaction may have locked its row."""
         if not self.may_be_stuck:
-            _callables.delete_account(self._bank, self._account)
+            self._bank.delete(self._account)
 
     def calls(self, _caller: int) -> Iterator[Call]:
         """Yield withdrawals until one fails on an empty account, so that all users compete for the last."""
@@ -192,6 +214,8 @@ class _Check(Callers):
         while True:
             call = Call(functools.partial(self._fn, account, amount), {account: amount})
             yield call
+            if isinstance(call.error, LockLostError):
+                self._lost_lock = self._lost_lock or call.error
             left = self._initial_balance - self.withdrawn[account]
             is_empty = call.status != "ok" and left - self.unknown[account] < amount
             is_overdrawn = left < 0  # the function may never refuse
@@ -214,6 +238,8 @@ class _Check(Callers):
 
     def finish(self, *, blocked: bool = False) -> StrategyReport:
         """Return the report. Raise LostMoneyError if money was lost, or if nothing could be checked."""
+        self._held_locks_note = self._describe_held_locks()
+        notes = ("no conflict possible: one user" if self.count == 1 else "", self._held_locks_note)
         report = StrategyReport(
             name=_callables.name_of(self._fn),
             users=self.count,
@@ -229,10 +255,10 @@ class _Check(Callers):
             latency=Latency(**self.latency.summary()),
             overlap=self.overlap,
             consistency=combine(map(check_account, self._records)),
-            notes=("no conflict possible: one user",) if self.count == 1 else (),
+            notes=tuple(filter(None, notes)),
         )
         if not report.consistency:
-            raise LostMoneyError(report)
+            raise LostMoneyError(report, self._describe_lost_lock())
         if blocked:
             reason = "the callable blocks the event loop: no two calls were in flight at the same time"
             raise LostMoneyError(report, reason)
@@ -240,5 +266,38 @@ class _Check(Callers):
             raise LostMoneyError(report, "no withdrawal succeeded, so nothing was checked")
         return report
 
+    def warn_of_held_locks(self) -> None:
+        """Issue a RuntimeWarning if `finish` has found locks. A correct program may keep them, too."""
+        if self._held_locks_note:
+            warnings.warn(self._held_locks_note, RuntimeWarning, stacklevel=3)
+
+    def _describe_held_locks(self) -> str:
+        names = [names for token, names in _held_locks().items() if token not in self._earlier_locks]
+        if not names:
+            return ""
+        more = f" and {len(names) - _SHOWN_LOCKS:,} more" if len(names) > _SHOWN_LOCKS else ""
+        return (
+            f"check_strategy has ended, but locks are still held: {', '.join(names[:_SHOWN_LOCKS])}{more}. "
+            "If your function has acquired them, release them before every return and after every exception"
+        )
+
+    def _describe_lost_lock(self) -> str:
+        # Counting these calls as unknown outcomes would let real lost updates pass.
+        if self._lost_lock is None:
+            return ""
+        name = self._lost_lock.lock_name
+        lock = "a lock" if name is None else f"the lock {name!r}"
+        return (
+            f"likely cause: {lock} was lost. A call that raises LockLostError counts as not withdrawn, but "
+            "its block may have withdrawn, even at the same time as another. Let the lock be renewed, or "
+            "give it a longer lease"
+        )
+
     def _has_time(self) -> bool:
         return monotonic() < self._started + self._duration
+
+
+def _held_locks() -> dict[bytes, str]:
+    """Return the names of the locks that this process keeps until their release, by token."""
+    locks = [hold.native for hold in holds._by_token.copy().values() if not hold.expires]  # noqa: SLF001
+    return {lock.token: show_names(lock) for lock in locks if lock.remaining != 0.0}

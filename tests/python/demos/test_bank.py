@@ -233,6 +233,14 @@ def test_dead_server_raises_an_error_with_the_report_so_far(start_server):
     assert not caught.value.report
 
 
+@pytest.mark.ci
+def test_timeout_of_the_whole_plan_reports_no_wrong_balances():
+    plan = Plan((PlannedUser("1", 0, (Batch(500_000, 1),)),))
+    report = bank.run("memory://", strategy="lua", plan=plan, timeout=0.7)
+    assert not report
+    assert re.match("ended early .* timeout of 0.7 s .* balances match", report.conclusion())
+
+
 def test_unknown_or_unsupported_strategy():
     with pytest.raises(ValueError, match=r"must be lua, lock, .* or naive, not 'sql'"):
         bank.run("memory://", strategy="sql")

@@ -1,10 +1,12 @@
 """`check_bank`: the plan of the bank, executed with any callables."""
 
 import asyncio
+import itertools
 import threading
 import time
 
 import pytest
+import redis
 from shared.examples.bank_plans import EXPECTED_BALANCES, SMALL
 from shared.examples.doc_snippets import last_snippet
 from shared.examples.web_application import serve
@@ -146,6 +148,52 @@ def test_callable_that_raises_fails(own_bank):
     with pytest.raises(BankFailedError, match="OSError, 400 times: no") as caught:
         check_bank(fail, own_bank.deposit, bank=own_bank)
     assert (caught.value.report.unknown, caught.value.report.lost) == (400, 0)
+
+
+@pytest.mark.parametrize("callers", ["threads", "tasks"])
+def test_plan_may_take_longer_than_the_timeout(callers, own_bank):
+    row_lock, async_row_lock = threading.Lock(), asyncio.Lock()
+
+    def deposit(user, amount):
+        with row_lock:
+            time.sleep(0.02)
+            own_bank.deposit(user, amount)
+
+    async def deposit_async(user, amount):
+        async with async_row_lock:
+            await asyncio.sleep(0.02)
+            own_bank.deposit(user, amount)
+
+    function = deposit if callers == "threads" else deposit_async
+    plan = Plan((PlannedUser("1", 0, (Batch(50, 1),)),))
+    assert check_bank(function, function, bank=own_bank, plan=plan, concurrency=2, timeout=0.8).elapsed > 0.8
+
+
+@pytest.mark.parametrize(
+    ("applied", "verdict"),
+    [(7, "the balances match the operations that ran$"), (5, "user 1 has 6 too little; updates were lost$")],
+)
+def test_plan_without_progress_is_judged_by_the_operations_that_ran(applied, verdict, own_bank, server, user):
+    """After three deposits, each call reports a conflict."""
+    with redislock.Client(server.url, prefix=user, lock_wait=0) as client:
+        client.init("ann", 1)
+        with redis.Redis.from_url(server.url) as raw:
+            raw.set(client.keys("ann")["lock"], "another holder", ex=600)
+        busy = client.withdraw_lock("ann", 1)
+    turns = itertools.count()
+
+    async def deposit(user, _amount):
+        if next(turns) < 3:
+            return own_bank.deposit(user, applied)
+        await asyncio.sleep(0.001)
+        return busy
+
+    plan = Plan((PlannedUser("1", 0, (Batch(50, 7),)),))
+    with pytest.raises(BankFailedError, match=verdict) as caught:
+        check_bank(deposit, deposit, bank=own_bank, plan=plan, timeout=0.7)
+    assert "ended early after 3 of 50 operations" in str(caught.value)
+    assert "timeout of 0.7 s" in str(caught.value)
+    assert "350" not in str(caught.value)  # the balance after the whole plan
 
 
 def test_concurrency_of_one_proves_nothing():

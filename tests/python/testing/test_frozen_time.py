@@ -57,16 +57,17 @@ def test_check_bank_ends_at_its_timeout_and_measures_real_time(run_frozen):
     run_frozen("""
         from redislock.demos.bank import BankFailedError, check_bank
 
-        def withdraw(user, amount):
+        def refuse(user, amount):
             time.sleep(0.01)
-            return client.withdraw_lua(user, amount)
+            return False
 
         with redislock.Client("memory://") as client:
             try:
-                report = check_bank(withdraw, client.deposit, bank=client, concurrency=2, timeout=0.1)
+                report = check_bank(refuse, refuse, bank=client, concurrency=2, timeout=0.7)
             except BankFailedError as error:
                 report = error.report
-        assert report.ok < report.operations, report
+        assert report.timed_out, report
+        assert report.refused["refused"] < report.operations, report
         assert 0 <= report.elapsed < 30, report
     """)
 

@@ -16,6 +16,7 @@ from redislock._base.arguments import check_integer, check_seconds
 from redislock.demos.bank._plan import BUILT_IN, Plan
 from redislock.demos.bank._run import MAX_RUNS, Functions, PlanRun
 from redislock.testing import _callables
+from redislock.testing._watched_bank import WatchedBank
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,7 +30,7 @@ MAX_CONCURRENCY: Final = 1000
 
 
 class BankFailedError(AssertionError):
-    """A balance differs from the plan, or no race occurred; `report` has the results."""
+    """A balance is wrong, the plan ended early, or no race occurred; `report` has the results."""
 
     def __init__(self, report: BankReport) -> None:
         super().__init__(str(report))
@@ -61,8 +62,9 @@ def check_bank(
             results are those of `withdraw`. Default: a transfer is a call of `withdraw` and one of `deposit`.
         plan: the accounts and their operations.
         concurrency: maximum number of calls in flight.
-        timeout: how many seconds the plan may take; after that, no further call starts. If no call ends for
-            this many seconds, the check raises an AssertionError, as `check_strategy` does.
+        timeout: seconds without progress; the whole plan may take longer. If no operation succeeds for this
+            long, the check ends the plan early and fails, and compares the balances only with the operations
+            that ran. If no call even ends, or a method of `bank` hangs, it acts as `check_strategy` does.
         fixed_names: use the names in the plan unchanged, for a service that already has these accounts. Their
             balances are overwritten, and the accounts are never deleted.
 
@@ -128,6 +130,7 @@ class _Check:
             raise TypeError(f"plan must be a Plan, as read_plan(path) returns, not {self.plan!r}")
         self.concurrency = check_integer("concurrency", self.concurrency, 1, MAX_CONCURRENCY)
         self.timeout = check_seconds("timeout", self.timeout)
+        self.accounts = WatchedBank(self.bank, self.timeout)
         self.prefix = f"check-{secrets.token_hex(4)}"
         if transfer is None:
             self.plan = self.plan.without_transfers()
@@ -146,18 +149,23 @@ class _Check:
         """Create the accounts of the next run."""
         self.runs += 1
         for user in self.plan.users:
-            self.bank.init(self._account(user.name), user.start)
+            self.accounts.create(self._account(user.name), user.start)
         return PlanRun(
-            self.plan, self.functions, self._account, concurrency=self.concurrency, timeout=self.timeout
+            self.plan,
+            self.functions,
+            self._account,
+            concurrency=self.concurrency,
+            timeout=self.timeout,
+            success_restarts_timeout=True,
         )
 
     def finish(self, plan_run: PlanRun) -> BankReport | None:
         """Check a run and delete its accounts; return None if it has to be repeated."""
         users = [user.name for user in self.plan.users]
-        balances = {user: _callables.read_balance(self.bank, self._account(user)) for user in users}
+        balances = {user: self.accounts.read(self._account(user)) for user in users}
         if not self.fixed_names:
             for user in users:
-                _callables.delete_account(self.bank, self._account(user))
+                self.accounts.delete(self._account(user))
         report = plan_run.report(_callables.name_of(self.functions.withdraw), balances, runs=self.runs)
         if report.correct and not report.raced and self.runs < MAX_RUNS:
             return None

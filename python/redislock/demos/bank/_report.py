@@ -37,6 +37,11 @@ class BankUser:
         """Actual minus expected balance."""
         return (self.actual or 0) - self.expected
 
+    @property
+    def unexplained(self) -> int:
+        """Actual minus acknowledged balance."""
+        return (self.actual or 0) - self.acknowledged
+
     def as_dict(self) -> dict[str, Any]:
         """Return the figures as a new dict."""
         return {
@@ -80,6 +85,8 @@ class BankReport:
     """Whether it was stopped early, for example by Ctrl-C."""
     notes: tuple[str, ...] = ()
     """Remarks on the duration."""
+    timed_out: str = ""
+    """If a timeout has ended the plan early, the reason. Only the operations that ran are then judged."""
 
     @property
     def correct(self) -> bool:
@@ -102,14 +109,16 @@ class BankReport:
     @property
     def lost(self) -> int:
         """Units lost or created, compared with the successful calls, over all accounts."""
-        return sum(abs((user.actual or 0) - user.acknowledged) for user in self.users)
+        return sum(abs(user.unexplained) for user in self.users)
 
     def __str__(self) -> str:
         return "\n".join(self.lines())
 
     def lines(self) -> Iterator[str]:
         """Yield the table, the total, the counts, the notes and the conclusion."""
-        if not self.interrupted:  # both compare the balances with those after the whole plan
+        if not (
+            self.interrupted or self.timed_out
+        ):  # both compare the balances with those after the whole plan
             yield from self._table()
             yield self._total()
         yield self._counts()
@@ -124,8 +133,13 @@ class BankReport:
         wrong = [user for user in self.users if user.difference]
         if self.interrupted:
             return f"ended early after {self.ok:,} of {self.operations:,} operations"
+        if self.timed_out:
+            return (
+                f"ended early after {self.ok:,} of {self.operations:,} operations, because {self.timed_out}; "
+                f"{self._compare_with_calls()}"
+            )
         if wrong:
-            details = ", ".join(map(_describe, wrong))
+            details = ", ".join(_describe(user, user.difference) for user in wrong)
             return f"{details}{'; updates were lost' if self.ok == self.operations else ''}"
         if self.ok < self.operations:
             return f"{self.operations - self.ok:,} operations were not applied"
@@ -143,6 +157,14 @@ class BankReport:
             "result": self.result,
             "conclusion": self.conclusion(),
         }
+
+    def _compare_with_calls(self) -> str:
+        """Judge the balances by the operations that ran, not by the whole plan."""
+        wrong = [_describe(user, user.unexplained) for user in self.users if user.unexplained]
+        if not wrong:
+            return "the balances match the operations that ran"
+        cause = "calls that raised may have been applied" if self.errors else "updates were lost"
+        return f"for the operations that ran, {', '.join(wrong)}; {cause}"
 
     def _counts(self) -> str:
         parts = [f"{self.ok:,} of {self.operations:,} operations ok in {self.elapsed:.3f} s"]
@@ -176,8 +198,8 @@ class BankReport:
         return align(rows)
 
 
-def _describe(user: BankUser) -> str:
+def _describe(user: BankUser, difference: int) -> str:
     if user.unreadable:
         return f"user {user.planned.name}: {user.unreadable}"
-    direction = "much" if user.difference > 0 else "little"
-    return f"user {user.planned.name} has {abs(user.difference):,} too {direction}"
+    direction = "much" if difference > 0 else "little"
+    return f"user {user.planned.name} has {abs(difference):,} too {direction}"

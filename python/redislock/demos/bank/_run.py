@@ -53,7 +53,11 @@ class Functions(NamedTuple):
 
 
 class PlanRun(Callers):
-    """One run of a plan. `account_of` returns the name of a user's account."""
+    """One run of a plan. `account_of` returns the name of a user's account.
+
+    No call starts after `timeout` seconds. They count from the start, or with `success_restarts_timeout` from
+    the latest successful operation.
+    """
 
     def __init__(
         self,
@@ -63,6 +67,7 @@ class PlanRun(Callers):
         *,
         concurrency: int,
         timeout: float,
+        success_restarts_timeout: bool = False,
         stop_at_error: bool = False,
     ) -> None:
         super().__init__(min(concurrency, plan.count))
@@ -74,7 +79,9 @@ class PlanRun(Callers):
         self._account_of = account_of
         self._remaining = deque(plan.operations())
         self._started = monotonic()
+        self._timeout = timeout
         self._deadline = self._started + timeout
+        self._success_restarts_timeout = success_restarts_timeout
         self._stop_at_error = stop_at_error
 
     def calls(self, _caller: int) -> Iterator[Call]:
@@ -87,7 +94,9 @@ class PlanRun(Callers):
             call = self._to_call(operation)
             yield call
             self.elapsed = monotonic() - self._started
-            if call.status == "retried":
+            if call.status == "ok" and self._success_restarts_timeout:
+                self._deadline = monotonic() + self._timeout
+            elif call.status == "retried":
                 self._remaining.append(operation)
             elif self._stop_at_error and isinstance(call.error, Error):
                 self.error = self.error or call.error
@@ -117,8 +126,16 @@ class PlanRun(Callers):
             errors=self.errors,
             overlap=self.overlap,
             elapsed=self.elapsed,
+            timed_out=self._describe_timeout(),
             **more,
         )
+
+    def _describe_timeout(self) -> str:
+        if not self._remaining or self.stopped.is_set():
+            return ""
+        if self._success_restarts_timeout:
+            return f"no operation succeeded within the timeout of {self._timeout:g} s"
+        return f"the timeout of {self._timeout:g} s has expired"
 
     def _to_call(self, operation: Operation) -> Call:
         user, is_deposit, amount, target = operation
