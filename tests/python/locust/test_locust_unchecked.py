@@ -26,7 +26,9 @@ Buyer.wait_time = count_task
 
 @events.init.add_listener
 def add_end(runner, **_):
-    runner.register_message("done", lambda **_: gevent.spawn(runner.quit))
+    # Each worker can send "done". A second `quit` would end the master before it has the workers' records.
+    quit_once = gevent.Greenlet(runner.quit)
+    runner.register_message("done", lambda **_: quit_once.start())
 """
 
 
