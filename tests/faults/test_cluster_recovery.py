@@ -10,6 +10,7 @@ import time
 import pytest
 from shared.cluster.pods import remove, wait_until_healthy
 from shared.cluster.server_changes import fail_over, paused, replicate
+from shared.servers.server_version import require_redis
 from shared.timing.clocks import needs_shims
 from shared.timing.waiting import wait_until
 
@@ -92,7 +93,7 @@ def check_ignored(payer, node, *, seconds=0.5):
 # --- the node id shows the new master
 
 
-@pytest.mark.parametrize(("masters", "replicas"), [(1, 0), (1, 2), (3, 1), pytest.param(1, 1, marks=REDIS_6)])
+@pytest.mark.parametrize(("masters", "replicas"), [(3, 0), (1, 2), (3, 1), pytest.param(1, 1, marks=REDIS_6)])
 def test_all_pods_restart_with_new_addresses(masters, replicas, pods, host_names, application):
     first, *others = nodes = pods.start_cluster(masters, replicas)
     host_names.set(NAME, pods.new_host(), *(each.host for each in nodes))
@@ -109,6 +110,42 @@ def test_all_pods_restart_with_new_addresses(masters, replicas, pods, host_names
     wait_until_healthy(nodes, replicas=nodes[masters:])
     check_payments(payer, first)
     assert payer.client.accounts() == [ACCOUNT]
+
+
+@pytest.mark.parametrize("name_had_several_addresses", [False, True])
+def test_only_node_restarts_with_a_new_address(name_had_several_addresses, pods, host_names, application):
+    [node] = pods.start_cluster()
+    host_names.set(NAME, node.host, *[pods.new_host()] * name_had_several_addresses)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    restart_at_new_address(node, pods)
+    host_names.set(NAME, node.host)
+    if name_had_several_addresses:  # the other pod may have replaced it
+        check_ignored(payer, node)
+    else:
+        check_payments(payer, node)
+
+
+def restart_all(nodes, pods, host_names, *, replicas=()):
+    """Give all nodes new addresses. The name lists only the first one."""
+    for each in nodes:
+        each.kill()
+    for each in nodes:
+        restart_at_new_address(each, pods)
+    for each in nodes[1:]:
+        each.meet(nodes[0])
+    wait_until_healthy(nodes, replicas)
+    host_names.set(NAME, nodes[0].host)
+
+
+def test_all_pods_restart_after_an_answer_of_the_replica(pods, host_names, application):
+    master, replica = nodes = pods.start_cluster(replicas=1)
+    host_names.set(NAME, master.host, replica.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    with paused(master):
+        payer.try_until_asked(replica)
+    payer.pay()
+    restart_all(nodes, pods, host_names, replicas=[replica])
+    check_payments(payer, master)
 
 
 def test_only_master_is_replaced_while_the_client_is_idle(pods, application):
@@ -224,18 +261,40 @@ def test_successor_is_a_former_master_by_now(has_seen, pods, host_names, applica
     check_ignored(payer, former)
 
 
-def test_former_master_returns_with_its_other_replica(pods, host_names, application):
+@pytest.mark.parametrize("has_seen", ["nothing", "an answer without the successor"])
+def test_former_master_returns_with_its_other_replica(has_seen, pods, host_names, application):
     former, successor, other = nodes = pods.start_cluster(replicas=2)
     host_names.set(NAME, *(each.host for each in nodes))
     payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    if has_seen == "an answer without the successor":
+        successor.kill()
+        assert former.run(f"CLUSTER FORGET {successor.id}") == "OK"  # a failed replica is omitted, too
+        with paused(other):
+            payer.client.accounts()  # reads the slots
     former.kill()
     other.kill()
-    successor.take_over()
+    successor.start().take_over()
     successor.kill()
     for each in (former, other):
         restart_at_new_address(each, pods)
     other.meet(former)
     wait_until_healthy([former, other], replicas=[other])
+    host_names.set(NAME, former.host)
+    check_ignored(payer, former)
+
+
+@pytest.mark.parametrize("masters", [1, 3])
+def test_former_master_returns_alone_and_its_replica_was_never_listed(masters, pods, host_names, application):
+    # A master refuses requests when the others have been missing for this time.
+    former, *others = nodes = pods.start_cluster(masters, config={"cluster-node-timeout": 60_000})
+    host_names.set(NAME, pods.new_host(), *(each.host for each in nodes))
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    successor = pods.add_replica(former)
+    former.kill()
+    successor.take_over()
+    for each in (successor, *others):
+        each.kill()
+    restart_at_new_address(former, pods)
     host_names.set(NAME, former.host)
     check_ignored(payer, former)
 
@@ -277,6 +336,57 @@ def test_removed_replica_is_no_successor(masters, fault, pods, application):
         payer.keep_trying(1.2)
     assert removed.calls_of("evalsha") == 0
     check_payments(payer, master)
+
+
+# --- a name that has had several addresses
+
+
+def test_accounts_are_complete_after_the_name_has_listed_one_pod(pods, host_names, application):
+    nodes = pods.start_cluster(masters=3)
+    host_names.set(NAME, *(each.host for each in nodes))
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    accounts = [ACCOUNT, *(f"user-{number}" for number in range(30))]
+    for account in accounts[1:]:
+        payer.client.init(account, 1)
+    restart_all(nodes, pods, host_names)
+    check_payments(payer, nodes[0])
+    host_names.set(NAME, nodes[1].host, nodes[2].host)
+    for each in nodes:
+        each.run("CLIENT KILL TYPE normal")
+    assert sorted(payer.client.accounts()) == sorted(accounts)
+
+
+@pytest.mark.parametrize("announces", ["its address", "the name"])
+def test_name_that_has_listed_only_the_master_leads_to_a_former_one(announces, pods, host_names, application):
+    former, successor = nodes = pods.start_cluster(replicas=1)
+    host_names.set(NAME, former.host, successor.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    restart_all(nodes, pods, host_names, replicas=[successor])
+    check_payments(payer, former)
+    if announces == "the name":
+        former.announce(NAME)
+    former.kill()
+    successor.take_over()
+    successor.kill()
+    restart_at_new_address(former, pods)
+    host_names.set(NAME, former.host)
+    check_ignored(payer, former)
+
+
+def test_master_and_replica_behind_one_address(pods, host_names, application):
+    require_redis(7, reason="unknown-endpoint")
+    master, replica = nodes = pods.start_cluster(replicas=1)
+    for each in nodes:
+        assert each.run("CONFIG SET cluster-preferred-endpoint-type unknown-endpoint") == "OK"
+    host_names.set(NAME, master.host, replica.host)  # each lookup has another one first, as a load balancer
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    for _ in range(12):
+        for each in nodes:
+            each.run("CLIENT KILL TYPE normal")
+        time.sleep(0.05)  # only an idle connection is probed
+        assert payer.client.withdraw(ACCOUNT, 1).status == "ok"
+    assert replica.calls_of("evalsha") > 0
+    assert balance_on(master) == START - payer.paid - 12
 
 
 # --- a host name that has passed to another node

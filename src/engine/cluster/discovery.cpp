@@ -109,6 +109,7 @@ void discovery::ask(server_backend& server, wire::commands question) {
     request->batch.commands = std::move(question);
     request->batch.policy = resend::read;
     request->options.stays_on_server = true;
+    request->options.about_cluster = service_.empty();
     request->listener = this;
     open_.push_back({&server, request});
     server.shared().send(std::move(request));

@@ -5,9 +5,7 @@
 namespace redislock::engine {
 
 node& node_list::at(const wire::server_address& address) {
-    for (node& known_node : nodes_) {
-        if (known_node.address == address) return known_node;
-    }
+    if (node* const known = find(address)) return *known;
     endpoint own = common_;
     own.settings = common_.settings.for_server(address);
     own.settings.tls.server_name = name_in_certificate(address.host);
@@ -26,7 +24,8 @@ wire::server_address node_list::resolve(const endpoint& source, wire::server_add
     if (const auto mapped = map.find(wire::to_text(address)); mapped != map.end())
         return wire::parse_address(mapped->second).value_or(address);
     for (node& known_node : nodes_) {
-        if (known_node.server.endpoint().addresses == std::vector{address.host}) {
+        const endpoint& known = known_node.server.endpoint();
+        if (known.addresses == std::vector{address.host} && !stands_for_no_node(known)) {
             address.host = known_node.address.host;
             break;
         }
@@ -34,10 +33,34 @@ wire::server_address node_list::resolve(const endpoint& source, wire::server_add
     return address;
 }
 
+// A headless service lists the pods that run. While it lists only one, it must not become that node's name,
+// because the client would trust whatever the name leads to later.
+bool node_list::stands_for_no_node(const endpoint& server) const noexcept {
+    return server.had_several_addresses && common_.settings.deployment != wire::deployment::sentinel;
+}
+
+// The address of the node that answers for `source`, as far as the client can tell.
+wire::server_address node_list::address_behind(const endpoint& source) {
+    const wire::server_address& asked = find(source)->address;
+    if (!stands_for_no_node(source) || source.addresses.size() != 1) return asked;
+    return resolve(source, {source.addresses.front(), asked.port});
+}
+
 node& node_list::named_by(const endpoint& source, const wire::server_address& address) {
     node& found = at(resolve(source, address));
     found.server.endpoint().ever_connected = true;  // so that requests wait if it is unavailable now
     return found;
+}
+
+node* node_list::find(const wire::server_address& address) noexcept {
+    for (node& known_node : nodes_) {
+        if (known_node.address == address) return &known_node;
+    }
+    return nullptr;
+}
+
+node* node_list::find(const endpoint& source, const wire::server_address& address) {
+    return find(resolve(source, address));
 }
 
 node* node_list::find(const endpoint& server) noexcept {
@@ -73,24 +96,74 @@ void node_list::update_replica_ids(const endpoint& source, const std::vector<wir
         master.replica_ids.clear();
         if (keeps_source) master.replica_ids.push_back(answering.id);
         for (const auto& replica : range.replicas) {
-            if (!replica.id.empty()) master.replica_ids.push_back(replica.id);
-            ever_replicated_.insert({master.id, replica.id});
+            if (!replica.id.empty() && !contains(master.replica_ids, replica.id))
+                master.replica_ids.push_back(replica.id);
         }
+        count_replicas(master);
     }
     for (node& known_node : nodes_) {
         if (!known_node.is_master) known_node.replica_ids.clear();
     }
 }
 
+// Stores for the master and each replica the most replicas that their slots have had. The last answer would
+// not do, because it omits the nodes that are down. Slots that never had a replica get no entry.
+void node_list::count_replicas(const node& master) {
+    if (master.replica_ids.empty()) return;
+    std::size_t& most = most_replicas_[master.id];
+    most = std::max(most, master.replica_ids.size());
+    for (const auto& id : master.replica_ids) most_replicas_[id] = std::max(most_replicas_[id], most);
+}
+
+// A node can announce its IP address or a host name, so both the name that was asked and its address count.
+std::vector<claim> node_list::new_claims(const endpoint& source, const std::vector<wire::slot_range>& ranges,
+                                         std::size_t connected_replicas) {
+    const std::vector own_addresses{find(source)->address, address_behind(source)};
+    for (const auto& address : own_addresses) {
+        if (const node* known = find(address); known != nullptr && known->is_master) return {};
+    }
+    const auto is_own = [&](const wire::slot_range& range) {
+        return contains(own_addresses, resolve(source, range.master.address));
+    };
+    const auto has_its_address = [&](const wire::slot_range& range) {
+        const node* const known = find(source, range.master.address);
+        return known != nullptr && known->id == range.master.id;
+    };
+    const bool is_only_master = std::all_of(ranges.begin(), ranges.end(), is_own);
+    const bool has_reached_master = std::any_of(ranges.begin(), ranges.end(), [&](const auto& range) {
+        return !is_own(range) && !has_its_address(range);
+    });
+    std::vector<claim> claims;
+    for (const auto& range : ranges) {
+        if (!is_own(range)) continue;
+        claims.push_back({.first_slot = range.first,
+                          .last_slot = range.last,
+                          .id = range.master.id,
+                          .has_its_address = has_its_address(range),
+                          // Redis 6.2 also lists the replicas that are only in a restarted node's nodes.conf.
+                          .replicas = std::min(range.replicas.size(), connected_replicas),
+                          .is_only_master = is_only_master,
+                          .has_reached_master = has_reached_master});
+    }
+    return claims;
+}
+
 // A node with a new address may be a former master that has restarted. Neither this node nor an idle client
-// need know of the failover. But its successor does not replicate from it, so one replica is missing.
-bool node_list::may_take_over(const claimant& claiming, const node& master) const {
-    const bool is_replica = contains(master.replica_ids, claiming.id);
-    const bool is_same_node = !master.id.empty() && claiming.id == master.id;
+// need know of the failover.
+bool node_list::may_take_over(const claim& claimed, const node& master) {
+    const bool is_replica = contains(master.replica_ids, claimed.id);
+    const bool is_same_node = !master.id.empty() && claimed.id == master.id;
     if (!is_replica && !is_same_node) return false;
-    const bool has_its_address = is_replica && claiming.at.id == claiming.id;
-    if (has_its_address || !ever_replicated_.contains(claiming.id)) return true;
-    return claiming.replicas >= std::max<std::size_t>(1, master.replica_ids.size());
+    if (is_replica && claimed.has_its_address) return true;
+    // The successor of a former master does not replicate from it, so one replica is missing.
+    if (const auto most = most_replicas_.find(claimed.id); most != most_replicas_.end())
+        return claimed.replicas >= most->second;
+    // It may have a replica that the client has never seen. Other nodes would have told it of a failover.
+    if (claimed.replicas > 0 || claimed.has_reached_master) return true;
+    // A cluster of one node has no others to reach. But a name with several addresses shows that there are.
+    return claimed.is_only_master && std::none_of(nodes_.begin(), nodes_.end(), [](node& known_node) {
+               return known_node.server.endpoint().had_several_addresses;
+           });
 }
 
 // Certificates may contain only names, so a name with this address is expected if the user has given one.

@@ -3,8 +3,8 @@
 
 #include <algorithm>
 #include <deque>
+#include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -41,11 +41,15 @@ struct node {
     std::optional<std::string> promoted_id;  // its id when ROLE last showed a master
 };
 
-/// A node that calls itself the master of another node's slots.
-struct claimant {
-    const node& at;  ///< its address; `at.id` is the id that the client has last seen there
-    std::string id;
-    std::size_t replicas = 0;  ///< how many are both listed in its answer and connected to it
+/// A range of slots of which the answering node calls itself the master, and the evidence for this.
+struct claim {
+    std::uint16_t first_slot = 0;
+    std::uint16_t last_slot = 0;
+    std::string id;                   ///< of the answering node
+    bool has_its_address = false;     ///< the client has last seen this id at this address
+    std::size_t replicas = 0;         ///< how many are both listed in its answer and connected to it
+    bool is_only_master = false;      ///< its answer lists no other master
+    bool has_reached_master = false;  ///< it lists another master where the client has not seen that one
 };
 
 class node_list {
@@ -60,6 +64,8 @@ public:
     wire::server_address resolve(const endpoint& source, wire::server_address address);
     /// The node that `source` calls by this address. It is added if it is missing.
     node& named_by(const endpoint& source, const wire::server_address& address);
+    /// The node that `source` calls by this address, or null.
+    node* find(const endpoint& source, const wire::server_address& address);
     /// The node with this endpoint, or null.
     node* find(const endpoint& server) noexcept;
     /// Whether this refusal suggests that the host name of `source` belongs to another node by now.
@@ -69,8 +75,12 @@ public:
     void update_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges);
     /// Stores which replicas each master has. Call this after `update_ids`, and after setting `is_master`.
     void update_replica_ids(const endpoint& source, const std::vector<wire::slot_range>& ranges);
-    /// Whether the client may believe that this node has the slots of `master` now.
-    bool may_take_over(const claimant& claiming, const node& master) const;
+    /// What the answering node claims for itself in the answer of `source` to CLUSTER SLOTS. Nothing if the
+    /// client already takes this node for a master. Adds no node.
+    std::vector<claim> new_claims(const endpoint& source, const std::vector<wire::slot_range>& ranges,
+                                  std::size_t connected_replicas);
+    /// Whether the client may believe that the claiming node has the slots of `master` now.
+    bool may_take_over(const claim& claimed, const node& master);
 
     /// By number. Nodes are never removed, and references to them stay valid.
     node& operator[](std::size_t index) noexcept { return nodes_[index]; }
@@ -79,6 +89,10 @@ public:
     auto end() noexcept { return nodes_.end(); }
 
 private:
+    node* find(const wire::server_address& address) noexcept;
+    bool stands_for_no_node(const endpoint& server) const noexcept;
+    wire::server_address address_behind(const endpoint& source);
+    void count_replicas(const node& master);
     std::string name_in_certificate(const std::string& host);
     std::vector<std::string> other_names_in_certificate(const std::string& host) const;
 
@@ -86,7 +100,7 @@ private:
     const endpoint& common_;
     engine::router& router_;
     std::deque<node> nodes_;
-    std::set<std::string> ever_replicated_;  // ids ever listed as a replica, or as a master with one
+    std::map<std::string, std::size_t> most_replicas_;  // by node id, see `count_replicas`
 };
 
 }  // namespace redislock::engine

@@ -16,8 +16,12 @@ constexpr nanos longest_refusal_pause = 200 * millisecond;
 constexpr nanos read_time = 2 * millisecond;        // to read the replies that have arrived
 constexpr nanos failed_for = 2 * second;            // how long a server that has failed is asked last
 constexpr nanos replicas_missing_for = 5 * second;  // after a failover
-constexpr nanos reconnect_pause = 1 * second;       // between two attempts to find another node behind a name
 constexpr nanos same_failover_for = 2 * second;     // see `replace_in_place`
+
+// Between two attempts to find another node behind one address. If a node redirects to its own address, a
+// load balancer may have chosen a replica, and the next connection can already reach the master.
+constexpr nanos reconnect_pause = 1 * second;
+constexpr nanos reconnect_pause_after_redirection = 100 * millisecond;
 
 // After a failover, some nodes and Sentinels name the old master for a while.
 constexpr nanos outdated_for = 3 * second;
@@ -227,7 +231,11 @@ void routed_backend::on_refusal(endpoint& server, const wire::refusal& refusal) 
             if (old_master->is_master) replace_master(*old_master, target);
         }
     }
-    if (has_slots() && nodes_.may_have_lost_name(server, refusal)) resolve_again(*nodes_.find(server));
+    if (has_slots() && nodes_.may_have_lost_name(server, refusal)) {
+        node& refusing = *nodes_.find(server);
+        if (refusal.kind == wire::refusal::kind::unavailable) resolve_again(refusing);
+        else reconnect(refusing, reconnect_pause_after_redirection);
+    }
     if (has_others() && refusal.kind != wire::refusal::kind::ask) discovery_.start();
 }
 
@@ -290,7 +298,11 @@ void routed_backend::replace_in_place(node& master, nanos noticed_at) {
 }
 
 void routed_backend::resolve_again(node& server) {
-    if (!server.has_host_name() || loop_.now() - server.reconnected_at < reconnect_pause) return;
+    if (server.has_host_name()) reconnect(server, reconnect_pause);
+}
+
+void routed_backend::reconnect(node& server, nanos pause) {
+    if (loop_.now() - server.reconnected_at < pause) return;
     server.reconnected_at = loop_.now();
     server.server.reconnect();
 }
@@ -428,17 +440,12 @@ server_backend* routed_backend::possible_successor() {
 // master again, other nodes say so, too.
 bool routed_backend::claims_slots_of_others(server_backend& source,
                                             const std::vector<wire::slot_range>& ranges) {
-    const node* const asked = nodes_.find(source.endpoint());
-    if (asked->is_master) return false;
-    for (const auto& range : ranges) {
-        if (&nodes_.named_by(source.endpoint(), range.master.address) != asked) continue;
-        // Redis 6.2 also lists the replicas that are only in a restarted node's file nodes.conf.
-        const claimant claiming{.at = *asked,
-                                .id = range.master.id,
-                                .replicas = std::min(range.replicas.size(), discovery_.connected_replicas())};
-        const std::set<node*> masters(slots_.begin() + range.first, slots_.begin() + range.last + 1);
+    for (const claim& claimed :
+         nodes_.new_claims(source.endpoint(), ranges, discovery_.connected_replicas())) {
+        const std::set<node*> masters(slots_.begin() + claimed.first_slot,
+                                      slots_.begin() + claimed.last_slot + 1);
         for (const node* master : masters) {
-            if (master != nullptr && !believes(claiming, *master)) return true;
+            if (master != nullptr && !believes(claimed, *master)) return true;
         }
     }
     return false;
@@ -446,18 +453,40 @@ bool routed_backend::claims_slots_of_others(server_backend& source,
 
 // The exception to `claims_slots_of_others`. Besides the right id, it needs one of two signs from the present
 // round: `master` knows no slots, or all masters have failed.
-bool routed_backend::believes(const claimant& claiming, const node& master) {
-    if (!nodes_.may_take_over(claiming, master)) return false;
+bool routed_backend::believes(const claim& claimed, const node& master) {
+    if (!nodes_.may_take_over(claimed, master)) return false;
     if (discovery_.knows_no_slots(master.server)) return true;
     return std::all_of(nodes_.begin(), nodes_.end(), [this](const node& known_node) {
         return !known_node.is_master || discovery_.has_failed(known_node.server);
     });
 }
 
+// The master of each slot according to an answer; null if the client does not know this node.
+std::vector<node*> routed_backend::slots_in(server_backend& source,
+                                            const std::vector<wire::slot_range>& ranges) {
+    std::vector<node*> slots(slot_count, nullptr);
+    for (const auto& range : ranges) {
+        node* const master = nodes_.find(source.endpoint(), range.master.address);
+        std::fill(slots.begin() + range.first, slots.begin() + range.last + 1, master);
+    }
+    // MOVED replies that arrived after CLUSTER SLOTS was sent are newer than its reply.
+    for (const auto slot : moved_) slots[slot] = slots_[slot];
+    return slots;
+}
+
+// Whether a master that has only just taken over has none of these slots.
+bool routed_backend::omits_new_master(const std::vector<node*>& slots) {
+    return std::any_of(nodes_.begin(), nodes_.end(), [&](node& known_node) {
+        return known_node.is_master && loop_.now() - known_node.promoted_at < outdated_for &&
+               !contains(slots, &known_node);
+    });
+}
+
+// A refused answer adds no node: the client would ask it next, and it may have missed the failover, too.
 topology_answer routed_backend::on_topology(server_backend& source,
                                             const std::vector<wire::slot_range>& ranges) {
-    if (claims_slots_of_others(source, ranges)) return topology_answer::outdated;
-    std::vector<node*> slots(slot_count, nullptr);
+    if (claims_slots_of_others(source, ranges) || omits_new_master(slots_in(source, ranges)))
+        return topology_answer::outdated;
     const auto old_replicas = [this] {
         std::vector<std::vector<node*>> found;
         found.reserve(nodes_.size());
@@ -466,21 +495,14 @@ topology_answer routed_backend::on_topology(server_backend& source,
     }();
     for (const auto& range : ranges) {
         node& master = nodes_.named_by(source.endpoint(), range.master.address);
-        std::fill(slots.begin() + range.first, slots.begin() + range.last + 1, &master);
         master.replicas.clear();
         for (const auto& replica : range.replicas)
             master.replicas.push_back(&nodes_.named_by(source.endpoint(), replica.address));
     }
-    // MOVED replies that arrived after CLUSTER SLOTS was sent are newer than its reply.
-    for (const auto slot : moved_) slots[slot] = slots_[slot];
-    const bool outdated = std::any_of(nodes_.begin(), nodes_.end(), [&](node& known_node) {
-        return known_node.is_master && loop_.now() - known_node.promoted_at < outdated_for &&
-               !contains(slots, &known_node);
-    });
+    std::vector<node*> slots = slots_in(source, ranges);
     const bool has_old_master = std::any_of(nodes_.begin(), nodes_.end(), [&](node& known_node) {
         return known_node.is_master && !contains(slots, &known_node);
     });
-    if (outdated) return topology_answer::outdated;
     nodes_.update_ids(source.endpoint(), ranges);
     if (slots == slots_ && !has_old_master) {
         nodes_.update_replica_ids(source.endpoint(), ranges);

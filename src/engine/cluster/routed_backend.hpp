@@ -100,12 +100,15 @@ private:
     void replace_master(node& old_master, node& successor);
     void replace_in_place(node& master, nanos noticed_at);
     void resolve_again(node& server);
+    void reconnect(node& server, nanos pause);
     void ignore_replies_of(node& old_master, node& successor);
     void record_failover(node& old_master, node& successor);
     void apply_failovers();
     void send_queued_again();
     bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
-    bool believes(const claimant& claiming, const node& master);
+    bool believes(const claim& claimed, const node& master);
+    std::vector<node*> slots_in(server_backend& source, const std::vector<wire::slot_range>& ranges);
+    bool omits_new_master(const std::vector<node*>& slots);
     void notify_removed_nodes();
     bool failed_recently(const node& server) const noexcept;
     void set_replicas(node& master, const std::vector<wire::server_address>& replicas,

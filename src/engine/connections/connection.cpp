@@ -39,6 +39,8 @@ bool should_arrive(const request_ptr& request) noexcept {
     return request->options.cleanup || policy == resend::idempotent || policy == resend::recorded;
 }
 
+bool is_question_about_cluster(const request_ptr& request) noexcept { return request->options.about_cluster; }
+
 void forget_killed(endpoint& endpoint, const std::vector<wire::lost_client>& killed) {
     for (const auto& client : killed) std::erase(endpoint.lost, client);
 }
@@ -181,12 +183,22 @@ void connection::flush() {
 }
 
 void connection::probe_if_idle() {
-    if (ready() && empty() && loop_.now() - last_reply_at_ > idle_before_probe) read_arrived();
+    const auto is_idle = [this] {
+        return ready() && std::all_of(in_flight_.begin(), in_flight_.end(), is_question_about_cluster);
+    };
+    if (!is_idle() || loop_.now() - last_reply_at_ <= idle_before_probe) return;
+    // A blocking client's call can end before such a question is answered. Its reply precedes the end.
+    while (!empty() && read_arrived()) {
+        if (!is_idle()) return;
+    }
+    if (ready() && empty()) read_arrived();
 }
 
-void connection::read_arrived() {
+// Returns whether any bytes had arrived.
+bool connection::read_arrived() {
     auto received = receive();
     if (state_ != state::dead && !received) fail(add_server_name(received.error()));
+    return received && *received > 0;
 }
 
 void connection::update_poller() {
@@ -419,6 +431,7 @@ void connection::on_wake() {
         return;
     }
     endpoint_.addresses = *found;
+    if (found->size() > 1) endpoint_.had_several_addresses = true;
     last_error_.message = "no answer";
     renew_connect_timeout();
     connect(std::move(*found));

@@ -40,6 +40,7 @@ struct endpoint {
     std::shared_ptr<engine::outage> outage;
     engine::router* router = nullptr;    ///< if there can be several servers
     std::vector<std::string> addresses;  ///< the numeric addresses of the host
+    bool had_several_addresses = false;  ///< in any lookup so far
     bool master_only = false;            ///< refuse to use a server that has become a replica
 
     /// Whether another attempt is pointless after a connection has failed for this reason: if none has ever
@@ -166,7 +167,7 @@ private:
     void update_poller();
     void fail(const error& reason);
     error add_server_name(error reason) const;
-    void read_arrived();
+    bool read_arrived();
     bool has_waiters() const noexcept;
     bool is_abandoned(bool delays_others) const noexcept;
     nanos silent_at() const noexcept;

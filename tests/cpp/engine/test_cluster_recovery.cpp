@@ -258,6 +258,86 @@ TEST_F(ids, master_at_another_address_needs_as_many_replicas_as_before) {
     EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}, {of_dan, dan}})));
 }
 
+TEST_F(ids, replica_that_the_last_answer_omits_still_counts) {
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}, {of_dan, dan}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    bob.slots = dan.slots = no_answer;
+    ann.slots = all_slots({{of_ann, ann}, {of_bob, bob}});
+    read_slots(client, ann);
+    cyd.id = "ann";
+    cyd.connected_replicas = 1;
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
+    cyd.connected_replicas = 2;
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}, {of_dan, dan}})));
+}
+
+TEST_F(ids, replica_that_has_given_the_last_answer_counts_once) {
+    reactor& client = connect(of_ann, &of_cyd);
+    ann.slots = no_answer;
+    read_slots(client, ann);
+    cyd.id = "ann";
+    cyd.connected_replicas = 1;
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}})));
+}
+
+// Bob omits itself after a restart, so no answer lists both replicas.
+TEST_F(ids, replica_that_omits_itself_counts) {
+    reactor& client = connect(of_ann, &of_cyd);
+    ann.slots = dan.slots = no_answer;
+    bob.slots = all_slots({{of_ann, ann}, {of_dan, dan}});
+    read_slots(client, ann);
+    cyd.id = "ann";
+    cyd.connected_replicas = 1;
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_dan, dan}})));
+    cyd.connected_replicas = 2;
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_bob, bob}, {of_dan, dan}})));
+}
+
+TEST_F(ids, new_replica_needs_as_many_replicas_as_its_slots_have_had) {
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}, {of_dan, dan}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    bob.id = "eve";
+    bob.slots = dan.slots = no_answer;
+    ann.slots = all_slots({{of_ann, ann}, {of_bob, bob}});
+    read_slots(client, ann);
+    cyd.id = "eve";
+    cyd.connected_replicas = 1;
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}, {of_ann, ann}})));
+}
+
+TEST_F(ids, master_without_known_replicas_must_have_reached_another_master) {
+    make_master(ann, with_dan({{of_ann, ann}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "ann";
+    EXPECT_FALSE(follows_claim(client, with_dan({{of_cyd, cyd}})));
+    const std::string dan_has_moved = "*2\r\n" + range_reply(":0\r\n:8191\r\n", {{of_cyd, cyd}}) +
+                                      range_reply(":8192\r\n:16383\r\n", {{of_bob, dan}});
+    EXPECT_TRUE(follows_claim(client, dan_has_moved));
+}
+
+TEST_F(ids, master_without_known_replicas_is_followed_when_it_has_one) {
+    make_master(ann, with_dan({{of_ann, ann}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "ann";
+    cyd.connected_replicas = 1;
+    EXPECT_TRUE(follows_claim(client, with_dan({{of_cyd, cyd}, {of_bob, bob}})));
+}
+
+TEST_F(ids, only_node_of_a_cluster_is_followed_by_its_id) {
+    make_master(ann, all_slots({{of_ann, ann}}));
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "ann";
+    EXPECT_TRUE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+}
+
+TEST_F(ids, refused_answer_adds_no_node) {
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "ann";
+    EXPECT_FALSE(follows_claim(client, "*2\r\n" + range_reply(":0\r\n:99\r\n", {{of_dan, dan}}) +
+                                           range_reply(":100\r\n:16383\r\n", {{of_cyd, cyd}})));
+    EXPECT_TRUE(of_dan.connections.empty());
+}
+
 // Ann may have come back, and may have replaced Bob again.
 TEST_F(ids, successor_at_another_address_needs_a_replica) {
     reactor& client = connect(of_ann, &of_cyd);
@@ -471,6 +551,50 @@ TEST_F(passed_name, requests_in_flight_get_their_replies) {
     name.connections[0].connection->reply("+ann\r\n");
     pass(millisecond);
     EXPECT_EQ(outcome_of(*in_flight), "+ann");
+}
+
+// ---- A load balancer in front of a master and its replica
+
+struct balancer : recovery {
+    balancer() {
+        make_master(ann, all_slots({{front, ann}}));
+        make_replica(bob, ann.slots, front);
+    }
+
+    scripted_address& front = add_address(ann);
+};
+
+TEST_F(balancer, connection_to_the_replica_is_replaced_ten_times_a_second) {
+    reactor& client = connect(front);
+    front.leads_to = &bob;
+    front.connections.clear();
+    pass(second);
+    const std::size_t before = front.connections.size();
+    for (int i = 0; i < 100; ++i) {
+        start(client, resend::never);
+        pass(20 * millisecond);
+    }
+    EXPECT_GE(front.connections.size() - before, 15U);
+    EXPECT_LE(front.connections.size() - before, 21U);
+    front.leads_to = &ann;
+    pass(400 * millisecond);
+    EXPECT_EQ(ann.changes, 1 + 100);
+}
+
+// The event loop of a blocking client stops when its call has ended.
+TEST_F(balancer, idle_connection_is_probed_while_a_question_is_unanswered) {
+    reactor& client = connect(front);
+    pass(second);
+    server_connection& first = *front.connections[0].connection;
+    ann.stalls = true;
+    static_cast<routed_backend&>(client.server()).read_topology();
+    client.pump(0);
+    ASSERT_EQ(first.commands(), "CLUSTER SLOTS");
+    first.reply(ann.slots);
+    front.connections.clear();
+    ann.stalls = false;
+    fake_time += second;
+    EXPECT_EQ(pay(client, resend::never), "+ann");
 }
 
 // ---- A replica that has the name of its master
