@@ -35,7 +35,7 @@ class BaseClient(OnlyCopyable):
 
     _database: Database
     _timeout: float
-    _history_limit: int
+    _history_limit: int | None
     _ttl: float
     _floor: int
     _lock_wait: float

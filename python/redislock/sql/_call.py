@@ -255,7 +255,7 @@ class Call(Generic[T]):
     def _after_failure_to_connect(self, error: sa.exc.DBAPIError) -> float:
         """A wrong address or password ends the call at once. A server that restarts or is full does not."""
         failure = _errors.to_connection_error(error, self.database.url)
-        if type(failure) is ConnectionError and (self.database.was_reached or _errors.is_temporary(error)):
+        if _errors.is_temporary(error, was_reached=self.database.was_reached):
             return self._reconnect(failure)
         raise self._final(failure) from None
 

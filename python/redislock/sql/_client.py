@@ -67,7 +67,8 @@ class Client(BaseClient):
         database: the application's SQLAlchemy engine, which the client neither changes nor closes. Or a URL:
             ``postgresql://user:password@host:5432/database`` or ``sqlite:///file.db``.
         timeout: total time of a call, including retries and reconnects. All durations are in seconds.
-        history_limit: number of changes to keep in the history of an account; 0: no history.
+        history_limit: number of changes to keep in the history of an account; 0: no history. Default: 100,
+            but a history with more than 110 entries keeps its length, because another client may need it.
         idempotency_ttl: how long the result of a request with an idempotency key is stored.
         floor: the lowest balance that withdrawals may leave, from -(10^15-1) to 0. If it is negative, it is a
             credit limit. It does not limit deposits.
@@ -86,7 +87,7 @@ class Client(BaseClient):
         database: str | Engine,
         *,
         timeout: Seconds = 5.0,
-        history_limit: int = 100,
+        history_limit: int | None = None,
         idempotency_ttl: Seconds = 86400.0,
         floor: int = 0,
         max_retries: int | None = None,
@@ -99,7 +100,9 @@ class Client(BaseClient):
         retries = environment_retries() if max_retries is None else max_retries
         self._max_retries = check_integer("max_retries", retries, 0, MAX_RETRIES)
         self._timeout = check_seconds("timeout", timeout)
-        self._history_limit = check_integer("history_limit", history_limit, 0, _MAX_HISTORY)
+        self._history_limit = (
+            None if history_limit is None else check_integer("history_limit", history_limit, 0, _MAX_HISTORY)
+        )
         self._ttl = check_seconds("idempotency_ttl", idempotency_ttl)
         self._floor = check_floor(floor)
         self._lock_wait = check_seconds("lock_wait", lock_wait, may_be_zero=True)
@@ -130,7 +133,8 @@ class Client(BaseClient):
 
         Raises:
             OutcomeUnknownError: the tables may have been created. You can repeat the call.
-            SchemaError: a table has another schema version, or other columns. Nothing was changed.
+            SchemaError: a table has another schema version, or other columns. Or the `search_path` is not the
+                default, and finds the tables outside its first schema. Nothing was changed.
         """
         call = self._make_call(_migration.migrate, timeout)
         call.lock_wait, call.needs_tables = call.timeout, False
@@ -387,8 +391,9 @@ class Client(BaseClient):
 
         `limit` is their maximum number. Its default, and its upper bound, is this client's `history_limit`.
         """
-        wanted = self._history_limit if limit is None else check_integer("limit", limit, 0, sys.maxsize)
-        work = partial(_history.read, user=check_name("user", user), limit=min(wanted, self._history_limit))
+        most = _history.DEFAULT_LIMIT if self._history_limit is None else self._history_limit
+        wanted = most if limit is None else check_integer("limit", limit, 0, sys.maxsize)
+        work = partial(_history.read, user=check_name("user", user), limit=min(wanted, most))
         return self._runner.run(self._make_call(work, timeout), connection)
 
     def outcome(
@@ -399,14 +404,19 @@ class Client(BaseClient):
         timeout: Seconds | None = None,
         connection: Connection | None = None,
     ) -> Result | None:
-        """Return the stored result of the request with this idempotency key, or None. Changes nothing."""
+        """Return the stored result of the request with this idempotency key, or None. Changes nothing.
+
+        If it finds a result, it waits for a synchronous standby, as the request does. It cannot wait with
+        `connection`, or as a read-only user, or on a read-only server.
+
+        Raises:
+            OutcomeUnknownError: there is a result, but a failover may still undo it. You can repeat the call.
+        """
         name, key = check_name("user", user), check_name("idempotency_key", idempotency_key)
         call = self._make_call(partial(_idempotency.find, user=name, key=key), timeout)
+        call.has_key = True
         found = self._runner.run(call, connection)
-        if found is None:
-            return None
-        changes, outcome = found
-        return to_stored_result(call, outcome, user, changes)
+        return None if found is None else to_stored_result(call, found, user, found.changes)
 
     def delete(
         self, user: Id, *, timeout: Seconds | None = None, connection: Connection | None = None

@@ -36,6 +36,8 @@ _STATES_OF_SQLITE: Final = {
 # Errors while connecting have no SQLSTATE.
 _WRONG_PASSWORD: Final = re.compile("authentication failed|no password supplied|no pg_hba.conf entry")
 _TEMPORARY: Final = re.compile("too many|connection slots are reserved|the database system is|is locked")
+# psycopg's first line belongs to the last host. If it has tried several, it lists them in such lines.
+_FAILURE_OF_HOST: Final = re.compile("^- host: .*?, hostaddr: .*?: (.*)", re.MULTILINE)
 
 
 class RefusedError(TimeoutError):
@@ -49,7 +51,16 @@ class RefusedError(TimeoutError):
 def reason_of(error: DBAPIError) -> str:
     """Return the first line of the driver's message. The others, and SQLAlchemy's text, can quote rows."""
     first_line, _, _ = str(error.orig).strip().partition("\n")
-    return re.sub("^(connection failed: )?(connection to server .*? failed: )?", "", first_line)
+    return _without_address(first_line)
+
+
+def _reasons_of_hosts(error: DBAPIError) -> list[str]:
+    """Return why each host has refused a connection, in the order of the attempts."""
+    return list(map(_without_address, _FAILURE_OF_HOST.findall(str(error.orig)))) or [reason_of(error)]
+
+
+def _without_address(line: str) -> str:
+    return re.sub("^(connection failed: )?(connection to server .*? failed: )?", "", line)
 
 
 def state_of(error: DBAPIError) -> str:
@@ -60,9 +71,10 @@ def state_of(error: DBAPIError) -> str:
     return getattr(error.orig, "sqlstate", None) or _STATES_OF_SQLITE.get(name_in_sqlite, "")
 
 
-def is_temporary(error: DBAPIError) -> bool:
-    """Return whether a database that has refused a connection will probably accept one soon."""
-    return _TEMPORARY.search(reason_of(error)) is not None
+def is_temporary(error: DBAPIError, *, was_reached: bool) -> bool:
+    """Return whether one of the hosts that have refused a connection will probably accept one soon."""
+    reasons = [reason for reason in _reasons_of_hosts(error) if not _WRONG_PASSWORD.search(reason)]
+    return any(was_reached or _TEMPORARY.search(reason) for reason in reasons)
 
 
 def is_read_only(error: DBAPIError) -> bool:
@@ -73,8 +85,8 @@ def is_read_only(error: DBAPIError) -> bool:
 
 def to_connection_error(error: DBAPIError, url: str) -> Error:
     """Return the exception for a connection that could not be opened."""
-    reason = reason_of(error)
-    if _WRONG_PASSWORD.search(reason):
+    reason = "; ".join(dict.fromkeys(_reasons_of_hosts(error)))
+    if _WRONG_PASSWORD.search(reason) and not _TEMPORARY.search(reason):
         return AuthenticationError(f"PostgreSQL at {url} refused the user name or password: {reason}")
     database = "SQLite" if url.startswith("sqlite") else "PostgreSQL"
     return ConnectionError(f"cannot connect to {database} at {url}: {reason}")

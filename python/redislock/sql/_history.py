@@ -17,11 +17,17 @@ if TYPE_CHECKING:
     from redislock.sql._request import Request
     from redislock.sql._transactions import Transaction
 
+DEFAULT_LIMIT: Final = 100
+_LONGEST_BY_DEFAULT: Final = 110
+"""A client without a limit lets no history grow beyond this. So a longer one is that of another client."""
 _TRIM_INTERVAL: Final = 64
 """A history is trimmed to its limit whenever the version of its account is a multiple of this number."""
 
 _OF_ACCOUNT: Final = history.c.user_id == sa.bindparam("user")
 _ADD: Final = sa.insert(history).values(time_ms=NOW_MS)
+_ADD_AND_FIND_OLDEST: Final = _ADD.returning(
+    sa.select(sa.func.min(history.c.version)).where(_OF_ACCOUNT).correlate(None).scalar_subquery()
+)
 _READ: Final = (
     sa.select(history).where(_OF_ACCOUNT).order_by(history.c.version.desc()).limit(sa.bindparam("limit"))
 )
@@ -41,9 +47,18 @@ def add(transaction: Transaction, request: Request, user: str, balance: int, ver
         "strategy": request.action,
         "idempotency_key": request.key,
     }
-    transaction.write(_ADD, entry)
-    if version % _TRIM_INTERVAL == 0:
-        transaction.write(_TRIM, {"user": user, "last_to_delete": version - request.history_limit})
+    limit = DEFAULT_LIMIT if request.history_limit is None else request.history_limit
+    must_trim = version % _TRIM_INTERVAL == 0
+    if request.history_limit is None and version > _LONGEST_BY_DEFAULT:  # each entry has its own version
+        oldest = transaction.write(_ADD_AND_FIND_OLDEST, entry | {"user": user}).scalar_one() or version
+        previous_length = version - oldest
+        if previous_length > _LONGEST_BY_DEFAULT:
+            limit = previous_length
+        must_trim |= previous_length >= _LONGEST_BY_DEFAULT
+    else:
+        transaction.write(_ADD, entry)
+    if must_trim:
+        transaction.write(_TRIM, {"user": user, "last_to_delete": version - limit})
 
 
 def read(transaction: Transaction, user: str, limit: int) -> list[HistoryEntry]:

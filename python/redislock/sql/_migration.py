@@ -14,6 +14,14 @@ if TYPE_CHECKING:
     from redislock.sql._transactions import Transaction
 
 _ADVISORY_LOCK: Final = int.from_bytes(b"relock", "big")
+# With the default path, the first schema changes as soon as somebody creates one with the user's name.
+_FIND_IN_LATER_SCHEMA: Final = sa.text("""
+SELECT relname AS name, nspname AS schema, current_schema() AS first_schema
+FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+WHERE relname = ANY (:tables) AND pg_table_is_visible(pg_class.oid) AND nspname <> current_schema()
+  AND replace(current_setting('search_path'), ' ', '') <> '"$user",public'
+ORDER BY relname
+""")
 
 
 def missing_tables() -> SchemaError:
@@ -61,11 +69,24 @@ def _matches(table: sa.Table, inspector: sa.Inspector, namespace: str | None) ->
     )
 
 
+def _check_search_path(transaction: Transaction) -> None:
+    """Refuse the tables of a later schema in the `search_path`. All tenants would share their accounts."""
+    if transaction.connection.schema_for_object(schema) is not None:
+        return  # `schema_translate_map` names the schema
+    if found := transaction.read(_FIND_IN_LATER_SCHEMA, {"tables": list(metadata.tables)}).first():
+        raise SchemaError(
+            f"the search_path begins with the schema {found.first_schema!r}, but finds {found.name} in "
+            f"{found.schema!r}; nothing was changed; to share these tables, put their schema first; to "
+            f"create separate ones, call migrate with only {found.first_schema!r} in the search_path"
+        )
+
+
 def migrate(transaction: Transaction) -> Outcome:
     """Create the missing tables and store their version, one caller at a time."""
     transaction.prepare_to_write()  # locks SQLite's file
     if transaction.dialect == "postgresql":
         transaction.read(sa.select(sa.func.pg_advisory_xact_lock(_ADVISORY_LOCK)))
+        _check_search_path(transaction)
     if not has_tables(transaction):
         metadata.create_all(transaction.connection)
         transaction.write(sa.insert(schema), {"version": VERSION, "singleton": 1})

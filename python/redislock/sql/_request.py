@@ -21,7 +21,8 @@ class Request:
     action: str
     """The name in the history: a strategy, "deposit" or "transfer"."""
     floor: int
-    history_limit: int
+    history_limit: int | None
+    """None if the client was given none."""
     key: str | None
     """The idempotency key."""
     ttl_ms: int
@@ -62,11 +63,21 @@ class Outcome:
     """Whether this transaction has stored the outcome for an idempotency key."""
     replayed: bool = False
     """Whether an earlier transaction has stored it."""
+    waits_for_standby: bool = False
+    """Whether this transaction has locked the stored outcome, so that its commit waits for the standby."""
 
     @property
     def needs_commit(self) -> bool:
-        """Whether the transaction has written something that must remain."""
-        return self.stored or (self.status == "ok" and not self.replayed)
+        """Whether the transaction has written something that must remain, or must wait for the standby."""
+        return self.stored or self.waits_for_standby or (self.status == "ok" and not self.replayed)
+
+
+@dataclasses.dataclass(frozen=True)
+class FoundOutcome(Outcome):
+    """The outcome that `Client.outcome` has found."""
+
+    changes: Mapping[str, int] = dataclasses.field(default_factory=dict)
+    """Those of its request."""
 
 
 def to_operation(changes: Mapping[str, int]) -> tuple[str, int]:

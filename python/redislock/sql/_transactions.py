@@ -54,6 +54,11 @@ class Transaction:
         self._limits = limits
         self._driver: Any = connection.connection.driver_connection
 
+    @property
+    def can_wait_for_standby(self) -> bool:
+        """Whether `commit` waits for a synchronous standby, if a row was changed or locked."""
+        return False
+
     def begin(self) -> None:
         """Prepare for the first statement."""
         if not self.connection.in_transaction():
@@ -109,6 +114,10 @@ class OwnTransaction(Transaction):
         super().__init__(connection, limits)
         self._isolation = isolation
         self._has_sent_begin = False  # otherwise the driver or the engine has sent it, and sends the end, too
+
+    @property
+    def can_wait_for_standby(self) -> bool:
+        return self.dialect == "postgresql"
 
     def begin(self) -> None:
         super().begin()

@@ -3,6 +3,7 @@
 import pytest
 from shared.clients.adapters import call
 from shared.models.account_model import MAX_BALANCE
+from shared.relay.relay_steps import execute
 from shared.servers.sql_query import query
 
 import redislock
@@ -71,6 +72,17 @@ def test_each_call_can_choose_how_long_its_result_is_stored(client, user, age_re
         assert all(map(client.run, requests))
         age_records(1500)
         assert [client.run(each).replayed for each in requests] == [replayed] * 3
+
+
+def test_repeated_transfer_stores_nothing_for_an_account_whose_result_is_gone(client, url, user):
+    other = user + "-2"
+    client.reset({user: 100, other: 0})
+    client.transfer(user, other, 30, idempotency_key="rent")
+    execute(url, f"DELETE FROM redislock_requests WHERE user_id = '{user}'")
+    for _ in range(2):
+        replay = client.transfer(user, other, 30, idempotency_key="rent")
+        assert (replay.status, replay.replayed, replay.balances) == ("ok", True, {other: 30})
+    assert client.outcome(user, "rent") is None
 
 
 def test_expired_results_are_deleted(client, url, user, age_records, monkeypatch):

@@ -6,6 +6,7 @@ import sqlite3
 import psycopg
 import pytest
 import sqlalchemy as sa
+from shared.relay.relay_steps import execute
 from shared.servers.sql_query import query
 
 from redislock import SchemaError, sql
@@ -101,13 +102,40 @@ def test_migrate_refuses_tables_that_differ_from_the_metadata(database, columns)
 
 
 @pytest.mark.parametrize("application_url", ["postgresql"], indirect=True)
-def test_tenants_share_the_tables_only_if_they_are_in_public(application_url):
-    def balance_after_init(tenant, balance):
-        with sql.connect(f"{application_url}&options=-csearch_path%3D{tenant},public") as client:
-            with client.engine.begin() as connection:
-                connection.exec_driver_sql(f"CREATE SCHEMA IF NOT EXISTS {tenant}")
+def test_migrate_refuses_tables_in_a_later_schema_of_the_search_path(application_url):
+    def create(search_path, balance):
+        with sql.connect(f"{application_url}&options=-csearch_path%3D{search_path}") as client:
             client.migrate()
             return client.create("ann", balance).balance
 
-    tenants = ["first", "second", "public", "third"]
-    assert [balance_after_init(each, number) for number, each in enumerate(tenants)] == [0, 1, 2, 2]
+    execute(application_url, "CREATE SCHEMA first", "CREATE SCHEMA second")
+    assert [create("first,public", 1), create("public", 2), create("first,public", 3)] == [1, 2, 1]
+    with pytest.raises(SchemaError, match=r"'second'.*'public'.*put their schema first"):
+        create("second,public", 4)
+    assert query(application_url, "SELECT * FROM pg_tables WHERE schemaname = 'second'") == []
+    assert create("public,second", 5) == 2
+    assert [create("second", 6), create("second,public", 7)] == [6, 6]
+
+
+@pytest.mark.parametrize("application_url", ["postgresql"], indirect=True)
+def test_default_search_path_keeps_its_tables_when_the_user_gets_a_schema(application_url):
+    with sql.connect(application_url) as client:
+        client.migrate()
+        client.init("ann", 100)
+        execute(application_url, "CREATE SCHEMA postgres")
+        client.migrate()
+        assert client.balance("ann") == 100
+
+
+@pytest.mark.parametrize("application_url", ["postgresql"], indirect=True)
+def test_search_path_does_not_matter_if_the_engine_names_the_schema(application_url):
+    execute(application_url, "CREATE SCHEMA first", "CREATE SCHEMA second")
+    with sql.connect(application_url) as shared:
+        shared.migrate()
+        shared.init("ann", 100)
+    with sql.connect(f"{application_url}&options=-csearch_path%3Dfirst,public") as other:
+        client = sql.connect(other.engine.execution_options(schema_translate_map={None: "second"}))
+        client.migrate()
+        assert client.create("ann", 5).created
+        assert client.withdraw("ann", 1, idempotency_key="k")
+        assert client.outcome("ann", "k").balance == 4

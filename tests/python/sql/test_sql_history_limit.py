@@ -1,0 +1,63 @@
+"""A client that was given no `history_limit` does not cut the longer history of another client."""
+
+import pytest
+from shared.relay.relay_steps import execute
+from shared.servers.sql_query import query
+
+
+@pytest.fixture
+def make_history(client, url):
+    """Give an account so many entries. The next change has the version 2048, and so a limit would cut."""
+
+    def make(account, length):
+        client.init(account, 1000)
+        entries = ", ".join(f"('{account}', {2047 - age}, 1, 1000, 0, 'deposit')" for age in range(length))
+        execute(
+            url,
+            f"UPDATE redislock_accounts SET version = 2047 WHERE user_id = '{account}'",
+            "INSERT INTO redislock_history (user_id, version, amount, balance, time_ms, strategy) "
+            f"VALUES {entries}",
+        )
+
+    return make
+
+
+def versions(url, account):
+    rows = query(url, f"SELECT version FROM redislock_history WHERE user_id = '{account}' ORDER BY 1")
+    return [version for (version,) in rows]
+
+
+@pytest.mark.parametrize("length", [111, 2000])
+def test_longer_history_keeps_its_length(client, make_history, strategies, url, user, length):
+    other = user + "-2"
+    make_history(user, length)
+    make_history(other, 150)
+    assert client.transfer(user, other, 1)
+    assert client.deposit(user, 1)
+    for strategy in strategies:
+        assert client.withdraw(user, 1, strategy=strategy)
+    end = 2050 + len(strategies)
+    assert versions(url, user) == list(range(end - length, end))
+    assert len(versions(url, other)) == 150
+
+
+@pytest.mark.parametrize(
+    ("options", "length", "kept"),
+    [({}, 1, 2), ({}, 105, 100), ({}, 110, 100), ({"history_limit": 100}, 2000, 100)],
+)
+def test_short_history_and_explicit_limit_are_cut(connect, make_history, url, user, options, length, kept):
+    make_history(user, length)
+    assert connect(**options).withdraw(user, 1)
+    assert versions(url, user) == list(range(2049 - kept, 2049))
+
+
+def test_own_history_never_looks_like_a_longer_one(client, make_history, url, user):
+    make_history(user, 100)
+    lengths = []
+    for _ in range(13):
+        client.deposit(user, 1)
+        lengths.append(len(versions(url, user)))
+    assert lengths == [*range(100, 111), 100, 101]
+    client.init(user, 5)
+    assert client.deposit(user, 1)
+    assert len(versions(url, user)) == 1
