@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -16,7 +17,9 @@ from redislock._cli._common import (
     Timeout,
     Url,
     duration,
+    invalid,
     open_client,
+    option,
 )
 from redislock._cli._group import OK, REFUSED, print_text
 from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, progress_bar, show_time, time_option
@@ -32,7 +35,13 @@ _TEXTS: Final = {
     "unreadable": "Redis has no valid balance, but the table has {table}",
     "hole": "hole before {at}: that row has the balance {redis}, but the earlier rows give {table}",
     "opened_again": "opened again with {redis} at {at}, although it had {table} and had not ended",
+    "repeated": (
+        "{entry} at {at} repeats {first_entry} at {first_at} after a rebuild: {action} {amount:,}, request "
+        "{request}; a key that was used again looks the same; correct the balance if necessary, and add "
+        "--accept {entry}"
+    ),
 }
+_ENTRY: Final = re.compile("[0-9]{16,}-[0-9]{16,}:[0-9a-f]{12}")
 
 app = typer.Typer()
 
@@ -42,6 +51,10 @@ def audit(
     *,
     database: DatabaseUrl = None,
     since: Annotated[int | None, time_option("Hide holes and reopened accounts before this time")] = None,
+    accept: Annotated[
+        list[str] | None,
+        option("ENTRY", "Hide this repetition of a request, named as in the report. Can be repeated."),
+    ] = None,
     wait: Annotated[
         float, duration("Seconds to wait for a relay without progress, or for a failover.")
     ] = DEFAULT_WAIT,
@@ -55,8 +68,9 @@ def audit(
     """Compare the totals in Redis with the table of changes.
 
     The command reports totals that differ, accounts that only one side has, money that has moved without a
-    row (a hole), and accounts that were opened again without having ended. Payments can continue meanwhile,
-    and a relay must run. The command changes no total, and only reads the database.
+    row (a hole), accounts that were opened again without having ended, and requests that were repeated after
+    a rebuild. Payments can continue meanwhile, and a relay must run. The command changes no total, and only
+    reads the database.
 
     Exit codes: 0 if both agree; 1 for a difference; 3 if the comparison was not possible.
 
@@ -64,6 +78,9 @@ def audit(
         redislock audit --database postgresql://audit@localhost/shop
         redislock audit --database sqlite:///shop.db --json
     """
+    for entry in accept or ():
+        if not _ENTRY.fullmatch(entry):
+            invalid("--accept", f"{entry!r} is not the name of an entry; copy the whole name from the report")
     keys = {"balance_key": balance_key, "stock_key": stock_key}
     with (
         open_client(url, prefix, timeout, change_stream=False, acks=0, **keys) as client,
@@ -73,20 +90,31 @@ def audit(
         from redislock._relay.audit import Audit
 
         source = Stream(client)
-        report = Audit(client, source, table, wait=wait, show_progress=show_progress).run(since or 0)
+        job = Audit(client, source, table, wait=wait, show_progress=show_progress)
+        report = job.run(since or 0, set(accept or ()))
     code = REFUSED if report.differences else OK
     Output(_to_json(report, source.key), lambda: _print(report), code=code).print(as_json=as_json)
 
 
 def _fields(difference: Difference) -> dict[str, Any]:
-    row = difference.row
-    return {
+    row, first = difference.row, difference.first_row
+    fields = {
         "problem": difference.problem,
         **difference.name._asdict(),
         "redis": difference.redis,
         "table": difference.table,
         "entry_id": row and row.entry_id,
         "at": None if row is None or row.at is None else show_time(row.at),
+    }
+    if row is None or first is None:
+        return fields
+    return fields | {
+        "entry": row.entry,
+        "action": row.action,
+        "amount": row.amount,
+        "request": row.request,
+        "first_entry": first.entry,
+        "first_at": show_time(first.at or 0),
     }
 
 

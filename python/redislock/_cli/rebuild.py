@@ -29,6 +29,7 @@ from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, progres
 
 if TYPE_CHECKING:
     from redislock._relay.rebuild import Note, Plan, Rebuild, Value
+    from redislock._relay.totals import Gap, Row
 
 _ADVICE: Final = (
     "Nothing was written. If the totals are right, add --write. "
@@ -117,6 +118,7 @@ def _to_json(plan: Plan, before: int, *, is_written: bool) -> dict[str, Any]:
         "before": show_time(before),
         "uncopied": plan.uncopied,
         "rows": list(map(_note_fields, plan.notes)),
+        "holes": list(map(_hole_fields, plan.holes)),
         "accounts": [
             {
                 **step.name._asdict(),
@@ -131,13 +133,19 @@ def _to_json(plan: Plan, before: int, *, is_written: bool) -> dict[str, Any]:
     }
 
 
+def _row_fields(row: Row) -> dict[str, Any]:
+    return {"entry": row.entry, "at": None if row.at is None else show_time(row.at), **row.name._asdict()}
+
+
+def _hole_fields(hole: Gap) -> dict[str, Any]:
+    return {**_row_fields(hole.row), "size": hole.size}
+
+
 def _note_fields(note: Note) -> dict[str, Any]:
     row = note.row
     return {
         "mark": note.mark,
-        "entry": row.entry,
-        "at": None if row.at is None else show_time(row.at),
-        **row.name._asdict(),
+        **_row_fields(row),
         "action": row.action,
         "amount": row.amount or 0,
         "request": row.request,
@@ -160,6 +168,12 @@ def _print(plan: dict[str, Any]) -> None:
     for row in plan["rows"]:
         request = f", request {row['request']}" if row["request"] else ""
         print_text("{mark}: {entry} {kind} {account}: {action} {amount:,} at {at}".format(**row) + request)
+    for hole in plan["holes"]:
+        size = "an unknown amount" if hole["size"] is None else f"{hole['size']:+,}"
+        print_text(
+            f"hole: {hole['entry']} {hole['kind']} {hole['account']}: changed by {size} without a row before "
+            f"{hole['at']}; the plan does not count this"
+        )
     counts = Counter(account["action"] for account in plan["accounts"])
     summary = ", ".join(f"{counts[action]:,} {action}" for action in ("init", "delete", "keep", "by_hand"))
     print_text(f"plan from {plan['before']}: {summary}")

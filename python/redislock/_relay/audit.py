@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 import redislock
 from redislock._relay.entries import to_sortable
+from redislock._relay.repetitions import Repetitions
 from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
 from redislock._relay.totals import Gap, Name, Row, State, total_of
@@ -43,14 +44,18 @@ _MAX_CLOCK_DIFFERENCE: Final = 60_000  # milliseconds, between the masters of a 
 class Difference(NamedTuple):
     """One way in which Redis and the table disagree about an account or a stock."""
 
-    problem: Literal["total", "only_in_table", "only_in_redis", "unreadable", "hole", "opened_again"]
+    problem: Literal[
+        "total", "only_in_table", "only_in_redis", "unreadable", "hole", "opened_again", "repeated"
+    ]
     name: Name
     redis: int | None
     """The total in Redis. For a hole or a `create`, the balance in that row."""
     table: int | None
     """The total that the rows give."""
     row: Row | None = None
-    """The row that shows a hole, or the `create`."""
+    """The row that shows a hole, the `create`, or the repetition."""
+    first_row: Row | None = None
+    """The row that `row` repeats."""
 
 
 class Report(NamedTuple):
@@ -97,6 +102,7 @@ class Audit:
         self._client = client
         self._stream = stream
         self._rows = Rows(database, stream.key, show_progress)
+        self._repetitions = Repetitions(self._rows)
         self._wait = wait
         self._show_progress = show_progress
         self._states: dict[Name, State] = {}
@@ -106,9 +112,10 @@ class Audit:
         self._not_compared: dict[Name, str] = {}
         self._unreadable: set[Name] = set()
 
-    def run(self, since: int = 0) -> Report:
+    def run(self, since: int = 0, accepted: Collection[str] = ()) -> Report:
         """Return the report, without the holes and reopened accounts before the time `since`.
 
+        `accepted` has the `Row.entry` of repetitions that a person has examined.
         Raises `redislock.Error` if the audit is not possible.
         """
         parts = self._stream.existing_parts()
@@ -130,6 +137,7 @@ class Audit:
         for name in self._unreadable:
             differences.append(Difference("unreadable", name, None, self._states.get(name, State()).total))
         differences += self._list_gaps(since)
+        differences += self._list_repetitions(accepted)
         differences.sort(key=lambda difference: difference.name)
         return Report(began_at, len(names) - len(self._not_compared), differences, self._not_compared)
 
@@ -145,6 +153,7 @@ class Audit:
 
     def _add(self, row: Row) -> State:
         """Add the next row, and return the new state of its account."""
+        self._repetitions.add(row)
         name = row.name
         state = self._states.get(name, State())
         state.update_gaps(self._gaps[name], row)
@@ -156,6 +165,11 @@ class Audit:
             for problem, row, expected in gaps:
                 if row.at is None or row.at >= since:
                     yield Difference(problem, name, row.balance, expected, row)
+
+    def _list_repetitions(self, accepted: Collection[str]) -> Iterator[Difference]:
+        for first, again in self._repetitions.find():
+            if again.entry not in accepted:
+                yield Difference("repeated", again.name, None, None, again, first)
 
     # ---- Redis
 

@@ -7,6 +7,9 @@ balances do not. Times are milliseconds since 1970.
 The rebuild writes only with `init` and `delete`, and puts its time into their memos. A run may have had wrong
 arguments, or may have overwritten a payment. So a run with the same time, or an earlier one, leaves out these
 rows, and computes the totals again.
+
+The order of the rows is that of their ids. A loss of data also loses the stream's last id, and the server's
+clock may have been ahead when it made the table's greatest one. So a rebuild first moves the stream past it.
 """
 
 from __future__ import annotations
@@ -20,13 +23,13 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 import redislock
 from redislock._base.durations import from_milliseconds
+from redislock._relay.advancing_stream import AdvancingStream
 from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
-from redislock._relay.stream import Stream
 from redislock._relay.totals import REBUILD_MEMO, Gap, Name, Row, State, total_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from redislock._relay.database import Database
 
@@ -90,11 +93,15 @@ class Plan(NamedTuple):
     memo: str
     """The memo of the rows that it writes."""
     notes: list[Note]
+    holes: list[Gap]
+    """The late ones. The plan undoes the change that has caused a hole."""
     steps: list[Step]
     uncopied: int
     """The entries in the stream before the table was read."""
     row_counts: RowCounts
     """The size of the table before it was read."""
+    last_ids: dict[Name, str]
+    """The greatest id among the rows of each account."""
 
     @property
     def writes(self) -> list[Step]:
@@ -167,6 +174,8 @@ class _Replay:
     def __init__(self, before: int, late_requests: set[_Request], skip: Collection[str]) -> None:
         self.accounts: defaultdict[Name, _Account] = defaultdict(_Account)
         self.notes: list[Note] = []
+        self.holes: list[Gap] = []
+        self.last_ids: dict[Name, str] = {}
         self._before = before
         self._late_requests = late_requests
         self._seen_requests: set[_Request] = set()
@@ -180,6 +189,8 @@ class _Replay:
     def add_late(self, row: Row) -> None:
         if note := self._note_for(row):
             self.notes.append(note)
+        if (gap := self.accounts[row.name].audited.gap_at(row)) and gap.problem == "hole":
+            self.holes.append(gap)
         counts = note.mark == "check" if note else not self._computes_again(row)
         self.accounts[row.name].add_late(row, counts=counts)
         if row.request:
@@ -224,7 +235,7 @@ class Rebuild:
     ) -> None:
         self._client = client
         self._wait = wait
-        self._stream = Stream(client)
+        self._stream = AdvancingStream(client)
         self._rows = Rows(database, self._stream.key, show_progress)
         self._show_progress = show_progress
 
@@ -272,13 +283,14 @@ class Rebuild:
         steps = self._for_each(
             "reading Redis", lambda name: self._make_step(name, accounts[name]), sorted(accounts)
         )
-        return Plan(memo, replay.notes, steps, uncopied, row_counts)
+        return Plan(memo, replay.notes, replay.holes, steps, uncopied, row_counts, replay.last_ids)
 
     def _replay(self, before: int, skip: Collection[str]) -> _Replay:
         first_late_id = self._rows.first_id_after(before)  # ids keep growing when a clock steps back
         late_rows = self._rows.read(account_changes.c.entry_id >= first_late_id) if first_late_id else ()
         replay = _Replay(before, {_Request.of(row) for row in late_rows if row.request}, skip)
         for row in self._rows.read():
+            replay.last_ids[row.name] = row.entry_id
             if first_late_id and row.entry_id >= first_late_id:
                 replay.add_late(row)
             else:
@@ -315,7 +327,9 @@ class Rebuild:
             raise redislock.Error(
                 "changes have arrived while the plan was made, so nothing was written; stop the application"
             )
+        self._advance_stream(plan.last_ids)
         if not plan.writes:
+            self.wait_for_relay()  # with `acks`, it waits until the replicas have the new ids
             return
         first, *others = plan.writes
         written = self._write_step(first, plan.memo)
@@ -329,6 +343,27 @@ class Rebuild:
         if others:
             written += sum(self._for_each("writing", lambda step: self._write_step(step, plan.memo), others))
             self._check_table(plan, written)
+
+    def _advance_stream(self, last_ids: Mapping[Name, str]) -> None:
+        """Let all new entries sort after the rows of their accounts."""
+        greatest: dict[str, str] = {}
+        for name, entry_id in last_ids.items():
+            part = self._part_of(name)
+            greatest[part] = max(entry_id, greatest.get(part, ""))
+        try:
+            self._for_each(
+                "preparing the stream", lambda part: self._stream.advance(part, greatest[part]), [*greatest]
+            )
+        except redislock.Error as error:
+            raise redislock.Error(
+                f"it cannot add to the stream ({error}), so no account was written; correct the cause"
+            ) from error
+
+    def _part_of(self, name: Name) -> str:
+        try:
+            return self._stream.part_of(self._client.keys(name.budget(self._client))["balance"])
+        except ValueError:  # the table has an invalid name
+            return self._stream.key
 
     def _check_table(self, plan: Plan, written: int) -> None:
         """Wait for the relay. Raise an error unless the table has gained exactly the `written` rows."""

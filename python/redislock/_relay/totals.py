@@ -89,6 +89,11 @@ class Gap(NamedTuple):
     expected: int | None
     """The total that the earlier rows give: with this row's amount, unless it is a `create`."""
 
+    @property
+    def size(self) -> int | None:
+        """How much more the row's balance is than expected, if both are known."""
+        return None if self.row.balance is None or self.expected is None else self.row.balance - self.expected
+
 
 class State(NamedTuple):
     """An account after one of its rows. The view `account_totals` of the guide follows the same rules."""
@@ -111,10 +116,13 @@ class State(NamedTuple):
         """Add the gap that the next row shows to the account's gaps, or remove those that it closes."""
         if row.replaces_total:
             gaps[:] = [gap for gap in gaps if not row.closes(gap)]
-        elif gap := self._gap_at(row):
+        elif gap := self.gap_at(row):
             gaps.append(gap)
 
-    def _gap_at(self, row: Row) -> Gap | None:
+    def gap_at(self, row: Row) -> Gap | None:
+        """Return the gap that the next row shows, if any."""
+        if row.replaces_total:
+            return None
         if row.action == "create":
             return None if self.has_ended(row.at or 0) else Gap("opened_again", row, self.total)
         if row.action == "expire" and self.has_rows and self.has_ended((row.at or 0) - _LONGEST_SCRIPT):

@@ -226,6 +226,81 @@ def test_rebuild_distrusts_all_rows_after_the_clock_has_stepped_back(bank, raw, 
     assert bank.balance("ann") == 519
 
 
+def set_ids_ahead(raw, part, hours=1):
+    """Give the next entry of a part the id that a server would make while its clock is ahead."""
+    raw.xadd(part, {"at": 0}, id=f"{round((time.time() + hours * 3600) * 1000)}-0")
+
+
+@on_both_databases
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_rows_after_a_rebuild_sort_after_those_of_a_clock_that_was_ahead(
+    history, bank, raw, database, rebuild, audit, is_kept
+):
+    before_loss = history("init 1000; |")
+    backup = make_backup(raw)
+    set_ids_ahead(raw, STREAM)
+    history("withdraw 60; |")
+    if is_kept:
+        raw.delete(STREAM)
+    else:
+        restore(raw, backup)
+    assert rebuild(before_loss) == ({} if is_kept else {"ann": "init"})
+    assert raw.xlen(STREAM) == 0
+    second_loss = history("deposit 230; |")
+    assert audit() == []
+    raw.flushall()
+    rebuild(second_loss)
+    assert bank.balance("ann") == 1170
+    assert changes(database, "balance") == [(1000,), *[(940,)] * (2 - is_kept), (1170,), (1170,)]
+
+
+@pytest.mark.ci
+def test_each_part_continues_after_the_rows_of_its_own_accounts(cluster, make_relay, running, database, user):
+    relay = make_relay(cluster.url, prefix=user)
+    with (
+        redislock.Client(cluster.url, prefix=user, change_stream=True, timeout=30) as bank,
+        redis.RedisCluster("127.0.0.1", cluster.nodes[0].port) as raw,
+    ):
+        parts = {name: relay.stream.part_of(bank.keys(name)["balance"]) for name in ("ann", "bob", "eve")}
+        for hours, (name, part) in enumerate(parts.items()):
+            set_ids_ahead(raw, part, hours)
+            bank.init(name, 100)
+        finish(relay)
+        for part in parts.values():
+            raw.delete(part)
+        with running(relay):
+            assert write(cluster.url, database, now(), "--prefix", user) == {}
+        for name in parts:
+            bank.deposit(name, 1)
+        finish(relay)
+        raw.disconnect_connection_pools()
+    assert changes(database, "account, balance") == [(name, total) for name in parts for total in (100, 101)]
+
+
+def test_write_ends_if_the_stream_refuses_the_entry(history, bank, raw, database):
+    before_loss = history("init 500; |; loss")
+    raw.execute_command("ACL", "SETUSER", "default", "-xadd")
+    result = run(bank.url, database, before_loss, "--write", code=FAULT)
+    assert "no account was written" in error_message(result, FAULT)
+
+
+@pytest.mark.parametrize(
+    ("steps", "sizes"),
+    [
+        ("init 1000; |; hole 400; withdraw 100", [400]),
+        ("init 100; hole 7; deposit 1; |; hole 5; deposit 1; hole 2; deposit 1", [5, 2]),
+        ("init 100; backup; |; deposit 30; loss; deposit 1", [-30]),
+        ("init 100; |; deposit 1; init 7; loss; create 0", []),
+    ],
+)
+def test_plan_lists_each_hole_after_the_named_time(history, bank, database, rebuild, steps, sizes):
+    before_loss = history(steps)
+    printed = run(bank.url, database, before_loss).stdout
+    assert re.findall(r"(?m)^hole: \S+ account ann: .*?([+-]\d+)", printed) == [f"{size:+}" for size in sizes]
+    rebuild(before_loss)  # a repetition would undo the same changes
+    assert [hole["size"] for hole in plan(bank.url, database, before_loss)["holes"]] == sizes
+
+
 def test_skip_leaves_out_one_of_several_entries_with_the_same_id(bank, relay, database, rebuild):
     steps = [(10, "init", 0, 0), (20, "deposit", 5, 5, "a"), (40, "deposit", 5, 10, "a")]
     relay.database.insert(
