@@ -1,10 +1,13 @@
 #include "wire/options.hpp"
 
+#include <algorithm>
+#include <array>
 #include <cmath>
 #include <locale>
 #include <sstream>
 
 #include "types/amount.hpp"
+#include "wire/similar_name.hpp"
 
 namespace redislock::wire {
 namespace {
@@ -41,7 +44,7 @@ result<done> set_integer(Integer& option, std::string_view text, std::int64_t mi
     return done{};
 }
 
-result<done> set_db(options& settings, std::string_view text) {
+result<done> set_db(options& settings, std::string_view /*name*/, std::string_view text) {
     auto set = set_integer(settings.db, text, 0, 1'000'000,
                            "db must be an integer from 0 to 1000000, e.g. /0 at the end of the URL");
     if (set && settings.db != 0 && settings.deployment == deployment::cluster)
@@ -49,13 +52,13 @@ result<done> set_db(options& settings, std::string_view text) {
     return set;
 }
 
-result<done> set_history_limit(options& settings, std::string_view text) {
+result<done> set_history_limit(options& settings, std::string_view /*name*/, std::string_view text) {
     return set_integer(settings.history_limit, text, allowed::history_limit.min, allowed::history_limit.max,
                        "history_limit must be a number of entries from 0 to 1000000, e.g. 1000");
 }
 
 // `parse_seconds` is for timeouts, and allows less than 12 days.
-result<done> set_idempotency_ttl(options& settings, std::string_view text) {
+result<done> set_idempotency_ttl(options& settings, std::string_view /*name*/, std::string_view text) {
     std::int64_t seconds = 0;
     auto set = set_integer(
         seconds, text, 1, 100'000'000,
@@ -64,7 +67,7 @@ result<done> set_idempotency_ttl(options& settings, std::string_view text) {
     return set;
 }
 
-result<done> set_cert_reqs(options& settings, std::string_view text) {
+result<done> set_cert_reqs(options& settings, std::string_view /*name*/, std::string_view text) {
     // CERT_... are the names in Celery's URLs.
     if (text == "required" || text == "CERT_REQUIRED") settings.tls.verify_peer = true;
     else if (text == "none" || text == "CERT_NONE") settings.tls.verify_peer = false;
@@ -73,7 +76,7 @@ result<done> set_cert_reqs(options& settings, std::string_view text) {
 }
 
 // "NAMED=ACTUAL,NAMED=ACTUAL": addresses with ports.
-result<done> set_address_map(options& settings, std::string_view text) {
+result<done> set_address_map(options& settings, std::string_view /*name*/, std::string_view text) {
     while (!text.empty()) {
         auto actual = take_until(',', text);
         const auto named = take_until('=', actual);
@@ -86,13 +89,61 @@ result<done> set_address_map(options& settings, std::string_view text) {
     return done{};
 }
 
-result<done> set_client_name(options& settings, std::string_view text) {
+result<done> set_client_name(options& settings, std::string_view /*name*/, std::string_view text) {
     for (char c : text) {
         if (c < '!' || c > '~')
             return configuration_error("client_name must be printable ASCII without spaces");
     }
     settings.client_name = text;
     return done{};
+}
+
+result<done> set_max_connections(options& settings, std::string_view /*name*/, std::string_view text) {
+    return set_integer(settings.max_connections, text, 1, 10'000,
+                       "max_connections must be an integer from 1 to 10000");
+}
+
+result<done> set_acks(options& settings, std::string_view /*name*/, std::string_view text) {
+    if (text != "0" && settings.scheme == scheme::memory)
+        return configuration_error("acks must be 0 with memory://, which has no replicas");
+    return set_integer(
+        settings.acks, text, 0, max_acks,
+        "acks must be the number of replicas that have to acknowledge a change, from 0 to 100");
+}
+
+// The member at the end of a path of members, such as `&options::tls, &tls_options::certfile`.
+template <auto... Path>
+auto& option_at(options& settings) noexcept {
+    return (settings.*....*Path);
+}
+
+template <auto... Path>
+result<done> set_text(options& settings, std::string_view /*name*/, std::string_view text) {
+    option_at<Path...>(settings) = text;
+    return done{};
+}
+
+template <auto... Path>
+result<done> set_duration(options& settings, std::string_view name, std::string_view text) {
+    const auto parsed = parse_seconds(name, text);
+    if (!parsed) return parsed.error();
+    option_at<Path...>(settings) = *parsed;
+    return done{};
+}
+
+template <auto... Path>
+result<done> set_flag(options& settings, std::string_view name, std::string_view text) {
+    const auto parsed = parse_bool(name, text);
+    if (!parsed) return parsed.error();
+    option_at<Path...>(settings) = *parsed;
+    return done{};
+}
+
+result<done> set_cluster(options& settings, std::string_view name, std::string_view text) {
+    auto set = set_flag<&options::follow_redirections>(settings, name, text);
+    if (set && !settings.follow_redirections && settings.deployment != deployment::single)
+        return configuration_error("cluster=no needs the URL of one server: redis://host:6379");
+    return set;
 }
 
 // Sets an option for connections to Sentinels, without its prefix "sentinel_".
@@ -108,100 +159,88 @@ result<done> set_sentinel_option(options& sentinel, std::string_view name, std::
             "sentinel_" + std::string(name) +
             " is a TLS option; use rediss+sentinel://, or put sentinel_ssl=true before it");
     }
-    if (name == "username" || name == "password" || name.starts_with("ssl_"))
-        return set_option(sentinel, name, value);
-    return configuration_error("unknown option 'sentinel_" + std::string(name) +
-                               "'; known are sentinel_username, sentinel_password, sentinel_ssl and "
-                               "sentinel_ssl_*");
+    return set_option(sentinel, name, value);
 }
 
 // Checks such an option now. `options::for_sentinel` applies it.
 result<done> add_sentinel_option(options& settings, std::string_view name, std::string_view value) {
     if (settings.deployment != deployment::sentinel) {
-        return configuration_error("sentinel_" + std::string(name) +
+        return configuration_error(std::string(name) +
                                    " needs a URL that begins with redis+sentinel:// or rediss+sentinel://");
     }
+    name.remove_prefix(std::string_view("sentinel_").size());
     auto sentinel = settings.for_sentinel({});
     if (auto set = set_sentinel_option(sentinel, name, value); !set) return set;
     settings.sentinel_options.emplace_back(name, value);
     return done{};
 }
 
-// The option with this name, or null.
-std::string* find_text(options& settings, std::string_view name) noexcept {
-    if (name == "username") return &settings.username;
-    if (name == "password") return &settings.password;
-    if (name == "ssl_ca_certs") return &settings.tls.ca_certs;
-    if (name == "ssl_ca_path") return &settings.tls.ca_path;
-    if (name == "ssl_certfile") return &settings.tls.certfile;
-    return name == "ssl_keyfile" ? &settings.tls.keyfile : nullptr;
-}
+struct known_option {
+    std::string_view name;
+    result<done> (*set)(options& settings, std::string_view name, std::string_view text);
+};
 
-nanos* find_duration(options& settings, std::string_view name) noexcept {
-    if (name == "timeout") return &settings.timeout;
-    if (name == "connect_timeout") return &settings.connect_timeout;
-    return name == "acks_timeout" ? &settings.acks_timeout : nullptr;
-}
+constexpr auto known_options = std::to_array<known_option>({
+    {"timeout", set_duration<&options::timeout>},
+    {"connect_timeout", set_duration<&options::connect_timeout>},
+    {"username", set_text<&options::username>},
+    {"password", set_text<&options::password>},
+    {"db", set_db},
+    {"client_name", set_client_name},
+    {"max_connections", set_max_connections},
+    {"fail_fast", set_flag<&options::fail_fast>},
+    {"acks", set_acks},
+    {"acks_timeout", set_duration<&options::acks_timeout>},
+    {"change_stream", set_flag<&options::change_stream>},
+    {"history_limit", set_history_limit},
+    {"idempotency_ttl", set_idempotency_ttl},
+    {"cluster", set_cluster},
+    {"address_map", set_address_map},
+    {"ssl_ca_certs", set_text<&options::tls, &tls_options::ca_certs>},
+    {"ssl_ca_path", set_text<&options::tls, &tls_options::ca_path>},
+    {"ssl_certfile", set_text<&options::tls, &tls_options::certfile>},
+    {"ssl_keyfile", set_text<&options::tls, &tls_options::keyfile>},
+    {"ssl_cert_reqs", set_cert_reqs},
+    {"ssl_check_hostname", set_flag<&options::tls, &tls_options::check_hostname>},
+    {"sentinel_username", add_sentinel_option},
+    {"sentinel_password", add_sentinel_option},
+    {"sentinel_ssl", add_sentinel_option},
+    {"sentinel_ssl_ca_certs", add_sentinel_option},
+    {"sentinel_ssl_ca_path", add_sentinel_option},
+    {"sentinel_ssl_certfile", add_sentinel_option},
+    {"sentinel_ssl_keyfile", add_sentinel_option},
+    {"sentinel_ssl_cert_reqs", add_sentinel_option},
+    {"sentinel_ssl_check_hostname", add_sentinel_option},
+});
 
-bool* find_flag(options& settings, std::string_view name) noexcept {
-    if (name == "cluster") return &settings.follow_redirections;
-    if (name == "change_stream") return &settings.change_stream;
-    if (name == "fail_fast") return &settings.fail_fast;
-    return name == "ssl_check_hostname" ? &settings.tls.check_hostname : nullptr;
+// Does not repeat the name, which may be a part of a password.
+error unknown_option_error(std::string_view name) {
+    std::array<std::string_view, known_options.size()> names;
+    std::transform(known_options.begin(), known_options.end(), names.begin(),
+                   [](const known_option& option) { return option.name; });
+    if (const auto similar = find_similar_name(name, names); !similar.empty())
+        return configuration_error("the URL has an unknown option; did you mean " + std::string(similar) +
+                                   "=...?");
+    std::string list;
+    for (const auto known : names) list.append(list.empty() ? "" : ", ").append(known);
+    return configuration_error(
+        "the URL has an unknown option, or a password with a '&' that is not written as %26; known are " +
+        list);
 }
 
 }  // namespace
 
 result<done> set_option(options& settings, std::string_view name, std::string_view value) {
-    const bool plain = settings.scheme == scheme::tcp || settings.scheme == scheme::unix_socket;
-    if (plain && name.starts_with("ssl_")) {
-        return configuration_error(std::string(name) +
-                                   " is a TLS option, but the URL does not use TLS; use rediss://");
+    for (const auto& option : known_options) {
+        if (option.name != name) continue;
+        const bool plain = settings.scheme == scheme::tcp || settings.scheme == scheme::unix_socket;
+        if (plain && name.starts_with("ssl_")) {
+            return configuration_error(std::string(name) +
+                                       " is a TLS option, but the URL does not use TLS; use rediss://");
+        }
+        return option.set(settings, name, value);
     }
-    constexpr std::string_view for_sentinels = "sentinel_";
-    if (name.starts_with(for_sentinels))
-        return add_sentinel_option(settings, name.substr(for_sentinels.size()), value);
-    if (std::string* text = find_text(settings, name)) {
-        *text = value;
-        return done{};
-    }
-    if (nanos* duration = find_duration(settings, name)) {
-        auto parsed = parse_seconds(name, value);
-        if (!parsed) return parsed.error();
-        *duration = *parsed;
-        return done{};
-    }
-    if (name == "db") return set_db(settings, value);
-    if (name == "client_name") return set_client_name(settings, value);
-    if (name == "address_map") return set_address_map(settings, value);
-    if (name == "history_limit") return set_history_limit(settings, value);
-    if (name == "idempotency_ttl") return set_idempotency_ttl(settings, value);
-    if (name == "max_connections") {
-        return set_integer(settings.max_connections, value, 1, 10'000,
-                           "max_connections must be an integer from 1 to 10000");
-    }
-    if (name == "acks" && value != "0" && settings.scheme == scheme::memory)
-        return configuration_error("acks must be 0 with memory://, which has no replicas");
-    if (name == "acks") {
-        return set_integer(
-            settings.acks, value, 0, max_acks,
-            "acks must be the number of replicas that have to acknowledge a change, from 0 to 100");
-    }
-    if (name == "ssl_cert_reqs") return set_cert_reqs(settings, value);
-    if (bool* flag = find_flag(settings, name)) {
-        auto parsed = parse_bool(name, value);
-        if (!parsed) return parsed.error();
-        if (name == "cluster" && !*parsed && settings.deployment != deployment::single)
-            return configuration_error("cluster=no needs the URL of one server: redis://host:6379");
-        *flag = *parsed;
-        return done{};
-    }
-    return configuration_error(
-        "unknown option '" + std::string(name) +
-        "'; known are timeout, connect_timeout, username, password, db, client_name, max_connections, "
-        "fail_fast, acks, acks_timeout, change_stream, history_limit, idempotency_ttl, cluster, address_map, "
-        "ssl_ca_certs, ssl_ca_path, ssl_certfile, ssl_keyfile, ssl_cert_reqs, ssl_check_hostname, "
-        "sentinel_username, sentinel_password and sentinel_ssl_*");
+    return unknown_option_error(name);
 }
 
 options options::for_server(const server_address& address) const {

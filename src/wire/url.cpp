@@ -1,4 +1,5 @@
-// Parses the URL of a server, and writes it without its password.
+// Parses the URL of a server, and writes it without its password. A mistake can move the password into any
+// other part. So errors repeat no part, and a part that later messages show is refused if it may contain one.
 #include <strings.h>
 
 #include <algorithm>
@@ -42,6 +43,39 @@ std::optional<std::string> percent_decode(std::string_view text) {
     return out;
 }
 
+// Whether one of these characters follows the word "password".
+bool contains_password_before(std::string_view characters, std::string_view text) noexcept {
+    constexpr std::string_view word = "password";
+    for (auto end = text.find_first_of(characters, word.size()); end != std::string_view::npos;
+         end = text.find_first_of(characters, end + 1)) {
+        if (strncasecmp(&text[end - word.size()], word.data(), word.size()) == 0) return true;
+    }
+    return false;
+}
+
+bool contains_in_order(std::string_view text, char first, char later) noexcept {
+    return text.find(later, text.find(first)) != std::string_view::npos;
+}
+
+error misplaced_option_error(std::string_view part) {
+    return url_error("the URL's " + std::string(part) +
+                     " seems to contain an option or a password; write a '?' before the first option, a '&' "
+                     "before each other one, and user:password@ directly after the '//'");
+}
+
+// Decodes the path of a socket, or the name of a service or a memory server.
+result<std::string> parse_name(std::string_view part, std::string_view text) {
+    auto decoded = percent_decode(text);
+    if (!decoded) {
+        return url_error("the URL's " + std::string(part) +
+                         " has a '%' that is not followed by two hexadecimal digits");
+    }
+    const bool has_option = contains_password_before("=:", *decoded) || contains_in_order(text, '&', '=');
+    const bool has_login = contains_in_order(text, ':', '@') || text.find("@/") != std::string_view::npos;
+    if (has_option || has_login) return misplaced_option_error(part);
+    return std::move(*decoded);
+}
+
 // Parameters that redis-py understands and this client does not need. Other programs may use the same URL.
 constexpr std::array<std::string_view, 8> ignored_parameters{
     "decode_responses", "protocol",         "health_check_interval", "socket_keepalive",
@@ -55,15 +89,20 @@ std::string_view find_equivalent(std::string_view name) noexcept {
 
 result<done> apply_parameter(options& settings, std::string_view name, std::string_view text) {
     const auto value = percent_decode(text);
-    if (!value)
-        return url_error("the URL's parameter '" + std::string(name) +
-                         "' has a '%' that is not followed by two hexadecimal digits");
+    if (!value) {
+        return url_error(
+            "an option in the URL has a '%' that is not followed by two hexadecimal digits; write '%' as "
+            "%25");
+    }
     if (std::find(ignored_parameters.begin(), ignored_parameters.end(), name) != ignored_parameters.end())
         return done{};
     const auto equivalent = find_equivalent(name);
     auto set = set_option(settings, equivalent.empty() ? name : equivalent, *value);
     if (!set && !equivalent.empty())
         return url_error(std::string(name) + " is invalid: " + set.error().message);
+    // After a success, `name` is a known option, so the error may repeat it.
+    if (set && !name.ends_with("password") && contains_password_before("=", *value))
+        return misplaced_option_error(name);
     return set;
 }
 
@@ -116,6 +155,7 @@ result<server_address> parse_host(std::string_view text, server_address address)
     for (char c : *decoded) {
         if (c <= ' ' || c == 127) return url_error("the URL's host contains a space or a control character");
     }
+    if (decoded->find_first_of("&=;,?@/") != std::string::npos) return misplaced_option_error("host");
     if (!decoded->empty()) address.host = *decoded;
     if (port.empty()) return address;
     const auto number = parse_integer(port.substr(1));
@@ -146,8 +186,12 @@ result<done> apply_hosts(options& settings, std::string_view text) {
 }
 
 result<done> apply_service(options& settings, std::string_view& rest) {
-    const auto service = percent_decode(take_until('/', rest));
-    if (!service || service->empty()) {
+    const auto text = take_until('/', rest);
+    if (text.find('@') != std::string_view::npos)
+        return url_error("the URL's service contains an '@'; if it belongs to the name, write it as %40");
+    const auto service = parse_name("service", text);
+    if (!service) return service.error();
+    if (service->empty()) {
         return url_error(
             "the URL lacks the name of the service, which Sentinels need to find the master, e.g. "
             "redis+sentinel://host:26379/mymaster");
@@ -176,8 +220,8 @@ result<done> apply_path(options& settings, std::string_view rest) {
         if (auto set = apply_credentials(settings, rest.substr(0, at)); !set) return set;
         path = rest.substr(at + 1);
     }
-    const auto decoded = percent_decode(path);
-    if (!decoded) return url_error("the URL's path has a '%' that is not followed by two hexadecimal digits");
+    const auto decoded = parse_name("path", path);
+    if (!decoded) return decoded.error();
     if (settings.scheme == scheme::unix_socket && (decoded->empty() || decoded->front() != '/')) {
         return url_error("a unix socket needs an absolute path: unix:///run/redis.sock");
     }
@@ -198,18 +242,10 @@ result<done> apply_location_and_query(options& settings, std::string_view after_
     const auto location = take_until('?', query);
     const bool has_path = settings.scheme == scheme::unix_socket || settings.scheme == scheme::memory;
     const auto apply = has_path ? apply_path : apply_authority;
-    if (auto set = apply(settings, location); !set) {
-        if (!may_have_unencoded_credentials(after_scheme)) return set;
-        return url_error(set.error().message +
-                         "; in a user name or password, write '/' as %2F and '?' as %3F");
-    }
-    if (auto set = apply_query(settings, query); !set) {
-        if (query.find('@') == std::string_view::npos) return set;
-        // The text after the '?' may be part of a password, so the message must not repeat it.
-        return url_error(
-            "the URL has an invalid parameter after the '?'; in a user name or password write '?' as %3F");
-    }
-    return done{};
+    auto set = apply(settings, location);
+    if (set) set = apply_query(settings, query);
+    if (set || !may_have_unencoded_credentials(after_scheme)) return set;
+    return url_error(set.error().message + "; in a user name or password, write '/' as %2F and '?' as %3F");
 }
 
 struct url_prefix {
@@ -250,7 +286,9 @@ std::string url_for_dotnet_string(std::string_view text, bool has_scheme) {
               (strcasecmp(name.c_str(), "ssl") == 0 && strcasecmp(std::string(value).c_str(), "true") == 0);
     }
     if (!has_options) return {};
-    return (tls ? "rediss://:PASSWORD@" : "redis://:PASSWORD@") + (has_at ? "HOST:PORT" : std::string(host));
+    const bool shows_host = !has_at && parse_host(host, {}).has_value();
+    return (tls ? "rediss://:PASSWORD@" : "redis://:PASSWORD@") +
+           (shows_host ? std::string(host) : "HOST:PORT");
 }
 
 }  // namespace

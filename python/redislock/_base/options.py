@@ -16,7 +16,7 @@ from redislock import _core
 from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import ConfigurationError
 from redislock._base.limits import MAX_RETRIES
-from redislock._base.text import enum_value
+from redislock._base.text import enum_value, find_stray_character
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -259,6 +259,13 @@ def _check_encoding(name: str, text: str) -> str:
     return text
 
 
+def check_url_text(url: str) -> str:
+    """Return the URL of a server or a database, unless it has stray characters."""
+    if stray := find_stray_character(url):
+        raise ConfigurationError(f"the URL {stray}")
+    return url
+
+
 def make_options(
     url: str | None, given: Mapping[str, object], credentials: _core.Credentials | None = None
 ) -> _core.Options:
@@ -274,13 +281,13 @@ def make_options(
     if url is not None:
         if not isinstance(url, str):
             raise TypeError(f"url must be a str, not {type(url).__name__}")
-        return _core.Options(_check_encoding("the URL", url), overrides, credentials)
+        return _core.Options(_check_encoding("the URL", check_url_text(url)), overrides, credentials)
     variable, found = read_default("url")
     if variable is None:
         return _core.Options(found, overrides, credentials)
     try:
         # Without `overrides`, whose errors are not the variable's fault.
-        _core.Options(_check_encoding("the URL", found))
+        _core.Options(_check_encoding("the URL", check_url_text(found)))
     except ConfigurationError as error:
         raise ConfigurationError(f"environment variable {variable}: {error}") from None
     return _core.Options(found, overrides, credentials)
@@ -326,6 +333,11 @@ def environment_prefix() -> str:
     variable, prefix = read_default("prefix")
     if "{" in prefix or "}" in prefix:
         raise ConfigurationError(f"environment variable {variable} must not contain braces")
+    if stray := find_stray_character(prefix):
+        raise ConfigurationError(
+            f"environment variable {variable} {stray}. If your keys already contain this character, pass "
+            "their prefix as Client(prefix=...)"
+        )
     return prefix
 
 

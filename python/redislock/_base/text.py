@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import functools
 import operator
+import unicodedata
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from uuid import UUID
 
@@ -27,6 +28,21 @@ def printable(text: str) -> str:
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
+
+
+def find_stray_character(text: str) -> str | None:
+    """Describe a character that an editor or a shell has probably added to a setting, or return None.
+
+    The description does not repeat the text, which may contain a password.
+    """
+    if any(unicodedata.category(character) == "Cc" for character in text):
+        return "contains a control character, probably a line break from a file with CRLF; remove it"
+    for place, character in (("begins", text[:1]), ("ends", text[-1:])):
+        if character.isspace():
+            return f"{place} with a space; remove it"
+        if character and unicodedata.category(character) == "Cf":  # such as a byte order mark
+            return f"{place} with the invisible character U+{ord(character):04X}; remove it"
+    return None
 
 
 def align(rows: Sequence[Sequence[str]]) -> Iterator[str]:

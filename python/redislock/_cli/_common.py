@@ -18,7 +18,7 @@ from rich.measure import Measurement
 import redislock
 from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_RETRIES
-from redislock._base.text import printable
+from redislock._base.text import find_stray_character, printable
 from redislock._cli._group import OK, REFUSED, print_error, print_text
 
 if TYPE_CHECKING:
@@ -77,10 +77,22 @@ def choice(*names: str) -> Callable[[object], str]:
     return parse
 
 
+def _parse_location(value: object) -> str:
+    """Return a URL, a prefix or a key pattern. With a stray character, it would name other data."""
+    if stray := find_stray_character(str(value)):
+        raise typer.BadParameter(stray)
+    return str(value)
+
+
 def option(
     metavar: str, text: str, parser: Callable[[object], Any] | None = None, *, names: Sequence[str] = ()
 ) -> Any:
-    """Return an option with a value. `names` replaces the name that typer derives from the parameter."""
+    """Return an option with a value. `names` replaces the name that typer derives from the parameter.
+
+    A URL, a PREFIX and a PATTERN need no `parser`: they are checked for stray characters.
+    """
+    if parser is None and metavar in ("URL", "PREFIX", "PATTERN"):
+        parser = _parse_location
     return typer.Option(*names, metavar=metavar, help=text, parser=parser)
 
 
@@ -114,7 +126,7 @@ Url = Annotated[
     ),
 ]
 Prefix = Annotated[
-    str | None, option("TEXT", "Prefix of all keys. Default: REDISLOCK_PREFIX, else redislock.")
+    str | None, option("PREFIX", "Prefix of all keys. Default: REDISLOCK_PREFIX, else redislock.")
 ]
 BalanceKey = Annotated[
     str | None, option("PATTERN", "Pattern of existing keys with balances, e.g. 'balance:{user}'.")
