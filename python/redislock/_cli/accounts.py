@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import shlex
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import parse_qs
 
 import typer
@@ -39,12 +40,20 @@ if TYPE_CHECKING:
 
     from redislock._base.strategies import Strategy
 
+# Seconds. The application may repeat the request of a command, and its own `idempotency_ttl` is unknown.
+_KEEP_RESULTS: Final = 400 * 86_400
+
 User = Annotated[str, argument("USER", "Owner of the account.")]
 Amount = Annotated[
     int, argument("AMOUNT", "Positive integer in the smallest unit, e.g. cents.", integer(1, MAX_AMOUNT))
 ]
 IdempotencyKey = Annotated[
-    str | None, option("KEY", "Apply the request only once, even if it is sent again with this key.")
+    str | None,
+    option(
+        "KEY",
+        "Apply the request only once, even if it is sent again with this key. The key lasts 400 days, unless "
+        "the URL has idempotency_ttl.",
+    ),
 ]
 RefundKey = Annotated[
     str, option("KEY", "Name of this refund, e.g. the id of the return. Each key refunds only once.")
@@ -76,23 +85,28 @@ app = typer.Typer()
 
 
 def _open_account_client(
-    url: str | None, prefix: str | None, timeout: float, **options: Any
+    url: str | None, prefix: str | None, timeout: float, *, keeps_results: bool = False, **options: Any
 ) -> redislock.Client:
     """Return a client for changes beside an application, whose options may be missing from the URL.
 
     It writes to the change stream if the URL says so, or if the stream is used. It leaves the trimming of
-    histories to the application, unless the URL has a limit.
+    histories to the application, unless the URL has a limit. With `keeps_results`, its stored results last
+    400 days, unless the URL has another time.
     """
     with open_client(url, prefix, timeout, **options) as client:
         change_stream = client._options.change_stream or _is_used(Stream(client))  # noqa: SLF001
-    if not _has_history_limit(url or read_default("url")[1]):
+    if not _has_option(url, "history_limit"):
         options["history_limit"] = MAX_HISTORY
+    if keeps_results and not _has_option(url, "idempotency_ttl"):
+        options["idempotency_ttl"] = _KEEP_RESULTS
     return open_client(url, prefix, timeout, change_stream=change_stream, **options)
 
 
-def _has_history_limit(url: str) -> bool:
-    query = url.partition("?")[2]  # as in the core; `urlsplit` refuses some lists of hosts
-    return "history_limit" in parse_qs(query)
+def _has_option(url: str | None, name: str) -> bool:
+    """Return whether this URL, or else that of the environment, sets an option."""
+    chosen = url or read_default("url")[1]
+    query = chosen.partition("?")[2]  # as in the core; `urlsplit` refuses some lists of hosts
+    return name in parse_qs(query)
 
 
 def _is_used(stream: Stream) -> bool:
@@ -114,6 +128,15 @@ def reading_accounts(command: Callable[..., Output]) -> Callable[..., None]:
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
     """Do the same as `with_client` for a command that changes accounts or stock."""
     return with_client(command, _open_account_client, balance_key=BalanceKey, stock_key=StockKey)
+
+
+def keeping_results(command: Callable[..., Output]) -> Callable[..., None]:
+    """Do the same as `with_accounts` for a command that stores the result of a new request.
+
+    Not for `refund`: it would extend the application's own result, and with it the time for refunds.
+    """
+    make_client = functools.partial(_open_account_client, keeps_results=True)
+    return with_client(command, make_client, balance_key=BalanceKey, stock_key=StockKey)
 
 
 @app.command(cls=AmountCommand)
@@ -178,7 +201,7 @@ def balance(client: redislock.Client, user: User) -> Output:
 
 
 @app.command(cls=AmountCommand)
-@with_accounts
+@keeping_results
 def deposit(
     client: redislock.Client,
     user: User,
@@ -198,7 +221,7 @@ def deposit(
 
 
 @app.command(cls=AmountCommand)
-@with_accounts
+@keeping_results
 def withdraw(
     client: redislock.Client,
     user: User,

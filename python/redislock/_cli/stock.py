@@ -15,6 +15,7 @@ from redislock._cli.accounts import (
     IfMissing,
     advise_on_key,
     check_force,
+    keeping_results,
     reading_accounts,
     show_change,
     show_existing,
@@ -81,7 +82,7 @@ def set_level(
 
 
 @app.command(cls=AmountCommand)
-@with_accounts
+@keeping_results
 def add(
     client: redislock.Client,
     sku: Sku,
@@ -93,6 +94,8 @@ def add(
     ],
 ) -> Output:
     """Add delivered units to the stock.
+
+    The server remembers REQUEST_ID for 400 days, unless the URL has idempotency_ttl.
 
     Examples:
         redislock stock add tee 50 delivery-7

@@ -64,7 +64,56 @@ def test_only_a_parameter_of_the_chosen_url_is_a_limit(server, user, retention, 
     urls = {"REDIS_CONN": f"{server.url}?history_limit=5", source: f"{server.url}?{query}"}
     option = ("--url", urls.pop("--url")) if source == "--url" else ()
     invoke("deposit", user, 1, "--idempotency-key", "k", *option, code=OK, **urls)
-    assert retention() == (expected, DAY)
+    assert retention() == (expected, 400 * DAY)
+
+
+def stored_days(raw, user):
+    """Return for how many days each stored result of this account or stock lasts."""
+    keys = [*raw.scan_iter(f"*{user}*:once:*"), *raw.scan_iter(f"*{user}*:delivery:*")]
+    return [days for key in keys if (days := round(raw.ttl(key) / DAY))]  # that of `create` lasts seconds
+
+
+@pytest.mark.parametrize(
+    ("query", "days"),
+    [("", 400), (f"?idempotency_ttl={DAY}", 1), ("?client_name=idempotency_ttl=1", 400)],
+)
+@pytest.mark.parametrize(
+    "command",
+    [
+        "deposit {} 1 --idempotency-key k",
+        *(f"withdraw {{}} 1 -s {strategy} --idempotency-key k" for strategy in ("lua", "lock", "watch")),
+        "withdraw {} 11 --idempotency-key k",  # refused
+        "stock add {} 1 k",
+    ],
+)
+def test_command_keeps_its_result_for_400_days(server, blocking_client, raw, user, command, query, days):
+    blocking_client.create(blocking_client.stock(user) if command.startswith("stock") else user, 10)
+    invoke(*command.format(user).split(), REDISLOCK_URL=server.url + query)
+    assert stored_days(raw, user) == [days]
+
+
+def test_application_neither_repeats_a_command_nor_shortens_its_result(server, blocking_client, raw, user):
+    blocking_client.create(user)
+    invoke("deposit", user, 5, "--idempotency-key", "k", "--url", server.url, code=OK)
+    assert blocking_client.deposit(user, 5, idempotency_key="k").replayed
+    assert blocking_client.refund(user, "k", 1, idempotency_key="return")
+    assert (blocking_client.balance(user), stored_days(raw, user)) == (4, [400])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "withdraw {} 1 --idempotency-key k",
+        "refund {} k --idempotency-key return",
+        "deposit {} 1",
+        *(f"withdraw {{}} 1 -s {strategy}" for strategy in ON_REDIS),
+    ],
+)
+def test_other_commands_leave_only_the_result_of_the_application(server, blocking_client, raw, user, command):
+    blocking_client.create(user, 10)
+    assert blocking_client.withdraw(user, 1, idempotency_key="k")
+    invoke(*command.format(user).split(), "--url", server.url, code=OK)
+    assert stored_days(raw, user) == [1]
 
 
 def test_script_follows_the_url(server, user, retention):
