@@ -1,5 +1,6 @@
 #include "coordination/once.hpp"
 
+#include <algorithm>
 #include <array>
 #include <utility>
 
@@ -13,6 +14,8 @@ namespace {
 
 constexpr char with_value = 'v';
 constexpr char without_value = 'x';
+constexpr nanos shortest_store_pause = 20 * millisecond;
+constexpr nanos longest_store_pause = 250 * millisecond;
 
 std::string record_of(const std::string& key) { return side_key(key, "once"); }
 
@@ -40,6 +43,41 @@ std::optional<once_record> decode(const std::string& text) {
     if (text[space + 1] == with_value) return once_record{text.substr(space + 2)};
     if (text[space + 1] == without_value) return once_record{};
     return std::nullopt;
+}
+
+// Whether the server refuses all writes, for a reason that can end at any time. Inside a script, Redis 6.2
+// puts other text before the code.
+bool refuses_writes(const wire::reply& reply) {
+    constexpr std::array<std::string_view, 4> codes{"OOM ", "NOREPLICAS ", "MISCONF ", "BUSY "};
+    return reply.is_failure() && std::any_of(codes.begin(), codes.end(), [&](std::string_view code) {
+               return reply.text.find(code) != std::string::npos;
+           });
+}
+
+engine::request_ptr make_store_request(engine::context& ctx, const once_store& store) {
+    const std::string record = store.space.key_of(record_of(store.key));
+    const std::string lock = store.space.key_of(turn_of(store.key));
+    const std::array<std::string, 3> keys{record, lock, side_key(lock, "fence")};
+    auto request = ctx.make_request();
+    request->batch.policy = engine::resend::recorded;
+    request->batch.evalsha(scripts::once_store, keys, store.token, store.fence, store.ttl / millisecond,
+                           encode(store));
+    return request;
+}
+
+result<bool> read_store_reply(const engine::context& ctx, const once_store& store, const wire::reply& reply) {
+    if (reply.text == "ok") return true;
+    // After a lost reply, the record may have been stored and then deleted or overwritten.
+    if (ctx.in_doubt) {
+        return error{errc::outcome_unknown,
+                     "the reply to storing the result was lost, and it could not be stored "
+                     "again (" +
+                         reply.text + "): it may or may not be stored"};
+    }
+    if (reply.is_failure()) return wire::to_error(reply);
+    if (reply.text == "lost") return false;
+    if (reply.text == "wrongtype") return not_a_once_record(store.key);
+    return wire::unexpected_reply(reply);
 }
 
 }  // namespace
@@ -70,28 +108,17 @@ engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx,
 
 engine::task<result<bool>> store_once(engine::context& ctx, const once_store& store) {
     ctx.keeps_waiting = true;
-    const std::string record = store.space.key_of(record_of(store.key));
-    const std::string lock = store.space.key_of(turn_of(store.key));
-    const std::array<std::string, 3> keys{record, lock, side_key(lock, "fence")};
-    auto request = ctx.make_request();
-    request->batch.policy = engine::resend::recorded;
-    request->batch.evalsha(scripts::once_store, keys, store.token, store.fence, store.ttl / millisecond,
-                           encode(store));
-    auto replies = co_await ctx.send(std::move(request));
-    if (!replies) co_return std::move(replies.error());
-    const wire::reply& reply = (*replies)[0];
-    if (reply.text == "ok") co_return true;
-    // After a lost reply, the record may have been stored and then deleted or overwritten.
-    if (ctx.in_doubt) {
-        co_return error{errc::outcome_unknown,
-                        "the reply to storing the result was lost, and it could not be stored "
-                        "again (" +
-                            reply.text + "): it may or may not be stored"};
+    std::string refusal;
+    for (std::uint32_t attempt = 0;; ++attempt) {
+        auto replies = co_await ctx.send(make_store_request(ctx, store));
+        if (!replies) co_return with_cause(std::move(replies.error()), refusal);
+        const wire::reply& reply = (*replies)[0];
+        if (!refuses_writes(reply)) co_return read_store_reply(ctx, store, reply);
+        refusal = reply.text;
+        auto slept =
+            co_await ctx.sleep(ctx.loop().backoff(attempt, shortest_store_pause, longest_store_pause));
+        if (!slept) co_return with_cause(std::move(slept.error()), refusal);
     }
-    if (reply.is_failure()) co_return wire::to_error(reply);
-    if (reply.text == "lost") co_return false;
-    if (reply.text == "wrongtype") co_return not_a_once_record(store.key);
-    co_return wire::unexpected_reply(reply);
 }
 
 engine::task<result<bool>> forget_once(engine::context& ctx, const key_space& space, const std::string& key) {

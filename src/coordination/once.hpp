@@ -42,7 +42,7 @@ engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx,
                                                            const std::string& key, nanos stale);
 
 /// Replaces a stale record. False if another caller has acquired the lock since; then nothing is stored. The
-/// request is sent again after a lost connection.
+/// request is sent again until the timeout: after a lost connection, and while the server refuses writes.
 engine::task<result<bool>> store_once(engine::context& ctx, const once_store& store);
 
 /// Deletes the record, so that the function can run again. False if there was none.

@@ -2,10 +2,11 @@
 
 import itertools
 import threading
+import time
 
 import pytest
-import redis
 from shared.clients.balance_changes import SHORT_TIMEOUT
+from shared.servers.busy_server import busy_server
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
@@ -92,21 +93,63 @@ def test_forbidden_command_raises_permission_denied(forbidden, start_server, use
             assert admin.once(user, ttl=60, wait=10).run(lambda: "admin") == ("admin", True)
 
 
-@pytest.mark.parametrize("setting", ["maxmemory", "min-replicas-to-write"])
-def test_refused_result_is_unknown_because_it_is_sent_again(setting, own_server, make_proxy, connect, user):
-    proxy = make_proxy(own_server)
-    with redis.Redis(port=own_server.port) as admin:
-        once = connect(proxy.url).once(user, ttl=60)
-        once.peek()
-        proxy.hold_new_connections()  # that of the background thread
+REFUSALS = {"OOM": "maxmemory", "NOREPLICAS": "min-replicas-to-write"}  # the settings that cause them
 
-        def work():
-            admin.config_set(setting, 1)
-            return "mine"
 
-        with pytest.raises(redislock.OutcomeUnknownError, match=r"OOM|NOREPLICAS") as raised:
-            once.run(work)
-        assert raised.value.result == "mine"
-        admin.config_set(setting, 0)
-        proxy.release()
-        wait_until(lambda: once.peek() == ("mine", False))
+def wait_for_refusals(raw, count):
+    before = raw.info("stats")["total_error_replies"]
+    wait_until(lambda: raw.info("stats")["total_error_replies"] >= before + count)
+
+
+def refusing_work(raw, setting):
+    """Return work that makes the server refuse its result."""
+
+    def work():
+        raw.config_set(setting, 1)
+        return "mine"
+
+    return work
+
+
+@pytest.mark.parametrize("setting", REFUSALS.values(), ids=REFUSALS)
+def test_refused_result_is_stored_when_the_server_accepts_writes_again(setting, own_server, own_raw, connect):
+    once = connect(own_server.url).once("invoice", ttl=60)
+    running = in_background(lambda: once.run(refusing_work(own_raw, setting)))
+    wait_for_refusals(own_raw, 6)
+    own_raw.config_set(setting, 0)
+    assert running.result(10) == ("mine", True)
+    assert once.run(lambda: "again") == ("mine", False)
+
+
+def test_result_is_stored_after_a_long_script(own_server, own_raw, connect):
+    once = connect(own_server.url).once("invoice", ttl=60)
+    started, finish = threading.Event(), threading.Event()
+    running = in_background(lambda: once.run(lambda: started.set() or finish.wait(10)))
+    assert started.wait(10)
+    with busy_server(own_server, own_raw):
+        finish.set()
+        time.sleep(0.3)  # a busy server refuses INFO, so its refusals cannot be counted
+    assert running.result(10) == (True, True)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("refusal", "setting"), REFUSALS.items(), ids=REFUSALS)
+def test_refused_result_is_unknown_because_it_is_sent_again(refusal, setting, own_server, own_raw, connect):
+    once = connect(own_server.url, timeout=3).once("invoice", ttl=60, lease=2)
+    with pytest.raises(redislock.OutcomeUnknownError, match=refusal) as raised:
+        once.run(refusing_work(own_raw, setting))
+    assert raised.value.result == "mine"
+    wait_for_refusals(own_raw, 3)  # of the background thread
+    own_raw.config_set(setting, 0)
+    wait_until(lambda: once.peek() == ("mine", False))
+
+
+@pytest.mark.ci
+def test_renewals_do_not_extend_the_time_for_a_refused_result(own_server, own_raw, connect):
+    lease = 6
+    client = connect(own_server.url, timeout=SHORT_TIMEOUT)
+    began = time.monotonic()
+    with pytest.raises(redislock.OutcomeUnknownError, match="OOM"):
+        client.once("invoice", ttl=60, lease=lease).run(refusing_work(own_raw, "maxmemory"))
+    assert lease - 2 < time.monotonic() - began < lease + 3
+    wait_until(lambda: not own_raw.exists("{invoice}:redislock:turn"), lease / 2)  # renewed, then released

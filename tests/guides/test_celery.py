@@ -9,7 +9,10 @@ import time
 import pytest
 from shared.timing.waiting import wait_until
 
-pytest.importorskip("celery")
+import redislock
+import redislock.asyncio
+
+celery = pytest.importorskip("celery")
 
 # Messages are delivered again after a second, and the work of the page takes longer: it ends with `print`.
 SETTINGS = """
@@ -278,3 +281,17 @@ def test_soft_time_limit_ends_each_task_and_leaves_no_lock(start, output, projec
     assert start("python", "-c", program).wait(20) == 0
     output(r"task \d+ has ended", 24)
     wait_until(lambda: not bank.locks(), 10)  # shorter than the lease
+
+
+@pytest.mark.parametrize("kind", [redislock.Client, redislock.asyncio.Client], ids=["blocking", "asyncio"])
+@pytest.mark.parametrize("options", [{}, {"lazy": False}, {"bind": True}], ids=str)
+def test_decorators_above_the_task_are_refused(kind, options):
+    def send_invoice(order):
+        return order
+
+    client = kind("memory://")
+    with celery.Celery(set_as_current=False) as app:
+        task = app.task(shared=False, **options)(send_invoice)
+        for decorate in (client.once("invoice:{order}", ttl=60), client.locked("invoice:{order}")):
+            with pytest.raises(TypeError, match=r"below .*@app\.task"):
+                decorate(task)

@@ -80,7 +80,8 @@ class CoordinationFactory(ClientParts):
 
         Args:
             key: the name of the work. For a decorator it can contain arguments: ``"charge:{order_id}"``.
-                A call raises `ValueError` if a str contains the text between its placeholder and the next.
+                A call raises `ValueError` if a str contains the text between its placeholder and the next,
+                and for None and "", unless the placeholder has a conversion: ``{order_id!s}``.
             ttl: how many seconds the result is stored. None: until `Once.forget`.
             codec: an object whose ``dumps(value)`` returns bytes or a str, and whose ``loads(bytes)`` returns
                 the value. Other objects raise `TypeError`. Default: only plain values are stored; see `Once`.

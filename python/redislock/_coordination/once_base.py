@@ -101,6 +101,7 @@ class OnceTurn(NotPicklable, Generic[T]):
         "_is_refused",
         "_lock",
         "_process",
+        "_store_until",
         "_unstorable",
         "mine",
         "result",
@@ -115,6 +116,7 @@ class OnceTurn(NotPicklable, Generic[T]):
         self._has_new_result = False  # from the end of the work until the server has answered `once_put`
         self._has_own_task = False  # see `run_in_own_task`
         self._is_refused = False  # see `_abandon_refused_turn`
+        self._store_until: float | None = None  # see `_store_timeout`
         self._unstorable: TypeError | None = None  # raised after the work is marked as done
         self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
@@ -194,7 +196,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _make_selector(self, function: Callable[..., Any], *, awaits: bool) -> Callable[..., Self]:
         """Return a function that returns the `Once` for the arguments of a call."""
         check_function(function, "once('key', ttl=60)", awaits=awaits)
-        return make_selector(function, self, checks_separators=True)
+        return make_selector(function, self, shares_results=True)
 
     def _acquire_operation(self, caller_id: str, kind: str, wait: float | None) -> _core.Operation:
         """Return the operation that acquires the write lock ("w") or the read lock ("r")."""
@@ -319,10 +321,20 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         """Return the operation that stores the result. Its reply is for `_check_stored`."""
         assert turn._lock is not None  # noqa: S101  # called only if the turn is `mine`
         lock = turn._lock
-        # If the server cannot be reached, try until the lease ends, so that no other caller repeats the work.
-        timeout = max(self._client._options.timeout, lock.remaining or 0)
+        timeout = self._store_timeout(turn, lock)
         result = self._encode_result(turn)
         return self._core.once_put(self._key, result, lock.token, lock.fence, self._expiry, timeout)
+
+    def _store_timeout(self, turn: OnceTurn[T], lock: _core.HeldLock) -> float:
+        """Return for how many seconds to repeat the store, so that no other caller repeats the work.
+
+        This is the rest of the lease that the lock had at the first attempt. Later renewals do not count,
+        because a server that is too full for the result still accepts them.
+        """
+        now = time.monotonic()
+        if turn._store_until is None:
+            turn._store_until = now + (lock.remaining or 0)
+        return max(self._client._options.timeout, turn._store_until - now)
 
     def _not_yet_stored_error(self, turn: OnceTurn[T], cause: Exception) -> OutcomeUnknownError:
         """Return the error for a result that `_abandon` will send again."""

@@ -11,6 +11,7 @@ from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import TimeoutError  # noqa: A004  # ours, not the built-in one
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.text import function_name, uuid_as_text
+from redislock._locks.naming import check_not_task
 
 if TYPE_CHECKING:
     from typing import Self
@@ -51,6 +52,7 @@ def to_result(reply: RateReply) -> RateLimitResult:
 
 def check_function(fn: Any, *, awaits: bool) -> None:
     """Raise TypeError if `fn` is no function, or is a coroutine function and needs the asyncio client."""
+    check_not_task(fn, "rate_limit()")
     if not callable(fn) or isinstance(fn, type):
         raise TypeError("a rate limit decorates functions: @client.rate_limit('key', 5, per=1) above a def")
     if not awaits and inspect.iscoroutinefunction(fn):  # in asyncio, plain functions may return awaitables

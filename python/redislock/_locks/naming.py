@@ -37,6 +37,8 @@ _NOT_RUN = (
     _AsyncGeneratorContextManager,
     _GeneratorContextManager,
 )
+# What marks a task of Celery, Dramatiq, Huey, Taskiq and Procrastinate.
+_TASK_METHODS = ("apply_async", "send_with_options", "call_local", "kiq", "defer_async")
 
 
 def _refuse_options_of_redis_py(method: Callable[..., Any], keywords: Mapping[str, Any]) -> None:
@@ -125,6 +127,15 @@ def _check_separator(field: str, value: object, separator: str) -> None:
         )
 
 
+def _check_present(field: str, value: object) -> None:
+    """Raise ValueError for a value that stands for a missing id."""
+    if value is None or (isinstance(value, (str, bytes)) and not value):
+        raise ValueError(
+            f"{{{field}}} is {'None' if value is None else 'empty'}, so all such calls would share one "
+            f"result. Pass a value that identifies the work, or write {{{field}!s}} if they should share it"
+        )
+
+
 def _format_placeholder(field: str, spec: str, conversion: str | None, arguments: Mapping[str, Any]) -> str:
     """Return the text of a placeholder. Raise TypeError if the text does not identify the value."""
     value = _value_of(field, arguments)
@@ -157,11 +168,12 @@ def _is_unordered(value: object, outer: tuple[int, ...] = ()) -> bool:
 
 
 def make_namer(
-    function: Callable[..., Any], name: str, *, checks_separators: bool = False
+    function: Callable[..., Any], name: str, *, shares_results: bool = False
 ) -> Callable[..., str]:
     """Return a function that formats the name of the lock with the arguments of a call.
 
-    With `checks_separators`, it refuses a str that contains the text between its placeholder and the next.
+    With `shares_results`, calls with the same name get the same result. So it refuses a missing value, and a
+    str that contains the text between its placeholder and the next.
     """
     if not isinstance(name, str):
         raise TypeError(f"the lock's name must be a str, not {type(name).__name__}")
@@ -184,11 +196,14 @@ def make_namer(
                 f"the name {name!r} has a placeholder {{{field}}}, "
                 f"which is no parameter of {function_name(function)}(); its parameters: {has}"
             )
-    separators = _find_separators(name) if checks_separators else []
+    separators = _find_separators(name) if shares_results else []
+    required = [field for _, field, _, conversion in parts if field and not conversion and shares_results]
 
     def name_of(*args: Any, **kwargs: Any) -> str:
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
+        for field in required:
+            _check_present(field, _value_of(field, bound.arguments))
         for field, separator in separators:
             _check_separator(field, _value_of(field, bound.arguments), separator)
         return "".join(
@@ -202,7 +217,7 @@ def make_namer(
 
 
 def make_selector(
-    function: Callable[..., Any], keyed: K, *, checks_separators: bool = False
+    function: Callable[..., Any], keyed: K, *, shares_results: bool = False
 ) -> Callable[..., K]:
     """Return a function that returns `keyed` with the arguments of a call in its key.
 
@@ -210,8 +225,23 @@ def make_selector(
     """
     if isinstance(keyed.key, bytes):
         return lambda *_, **__: keyed
-    name_of = make_namer(function, keyed.key, checks_separators=checks_separators)
+    name_of = make_namer(function, keyed.key, shares_results=shares_results)
     return lambda *args, **kwargs: keyed._named(name_of(*args, **kwargs))
+
+
+def _is_task(function: object) -> bool:
+    # Not `type`, which does not see through Celery's proxy. Not the object either: a mock has all attributes,
+    # and RQ adds some to a function that its worker still finds by name.
+    return any(hasattr(function.__class__, method) for method in _TASK_METHODS)
+
+
+def check_not_task(function: Any, method: str) -> None:
+    """Raise TypeError if a task queue has already registered the function. `method` names the decorator."""
+    if _is_task(inspect.unwrap(function, stop=_is_task)):
+        raise TypeError(
+            f"{method} cannot protect a task, because the worker runs the function that was registered: put "
+            f"@client.{method} below the task's decorator, such as @app.task, next to the def"
+        )
 
 
 def check_function(function: Any, decorator: str, *, awaits: bool) -> None:
@@ -223,6 +253,7 @@ def check_function(function: Any, decorator: str, *, awaits: bool) -> None:
     if isinstance(function, (classmethod, staticmethod)):
         below = f"@{type(function).__name__}"
         raise TypeError(f"{method} decorates functions: put it below {below}, next to the def")
+    check_not_task(function, method)
     if not callable(function) or isinstance(function, type):
         raise TypeError(f"{method} decorates functions: @client.{decorator} above a def")
     named = function_name(function)

@@ -117,7 +117,7 @@ TEST_F(once_test, result_is_stored_with_token_and_fence) {
     EXPECT_EQ(outcome_of(*without_value), "no");
     const std::pair<wire::reply, std::string> refusals[] = {{bulk("wrongtype"), "wrong_type:"},
                                                             {bulk("?"), "protocol:"},
-                                                            {error_reply("OOM"), "server_refused:"}};
+                                                            {error_reply("ERR no"), "server_refused:"}};
     for (const auto& [reply, code] : refusals) {
         auto refused = store();
         answer(reply);
@@ -130,12 +130,27 @@ TEST_F(once_test, repeated_store_reports_only_success_as_certain) {
     reactor.shared().sent.front()->delivery.in_doubt = true;
     answer(bulk("ok"));
     EXPECT_EQ(outcome_of(*stored), "yes");
-    for (const auto& reply : {bulk("lost"), bulk("wrongtype"), error_reply("OOM")}) {
+    for (const auto& reply : {bulk("lost"), bulk("wrongtype"), error_reply("ERR no")}) {
         auto unknown = store();
         reactor.shared().sent.front()->delivery.in_doubt = true;
         answer(reply);
         EXPECT_TRUE(outcome_of(*unknown).starts_with("outcome_unknown:")) << outcome_of(*unknown);
     }
+}
+
+TEST_F(once_test, store_is_repeated_while_the_server_refuses_writes) {
+    auto operation = store();
+    const std::string request = reactor.shared().oldest();
+    for (const char* refusal : {"OOM command not allowed", "NOREPLICAS Not enough", "MISCONF Errors",
+                                "BUSY Redis", "@user_script: 40: -OOM command not allowed"}) {
+        answer(error_reply(refusal));
+        EXPECT_TRUE(reactor.shared().sent.empty()) << "it pauses first";
+        reactor.pass(251 * millisecond);
+        ASSERT_EQ(reactor.shared().sent.size(), 1U) << refusal;
+        EXPECT_EQ(reactor.shared().oldest(), request);
+    }
+    answer(bulk("ok"));
+    EXPECT_EQ(outcome_of(*operation), "yes");
 }
 
 TEST_F(once_test, forget_returns_whether_a_record_existed) {

@@ -4,8 +4,10 @@ import collections
 import dataclasses
 import datetime as dt
 import decimal
+import functools
 import types
 import uuid
+from unittest import mock
 
 import pytest
 
@@ -104,3 +106,62 @@ def test_other_values_are_formatted_as_by_str_format(client, template, order):
         return [each.name for each in client.locks()]
 
     assert names_of_held_locks(order) == [template.format(order=order)]
+
+
+@pytest.mark.parametrize("missing", [None, "", b""], ids=repr)
+@pytest.mark.parametrize("field", ["order", "box.content", "row[id]"])
+@pytest.mark.parametrize("template", ["invoice:{FIELD}", "{FIELD}:{user}", "invoice:{FIELD:>8}"])
+def test_once_refuses_a_missing_value(client, template, field, missing):
+    @client.once(template.replace("FIELD", field), ttl=60)
+    def invoice(user, box, row, order=missing):
+        pytest.fail("the function ran")
+
+    with pytest.raises(ValueError, match=r"None|empty") as caught:
+        invoice("ann", Box(missing), {"id": missing})
+    assert f"{{{field}!s}}" in str(caught.value)
+    assert not client.stats().calls
+
+
+@pytest.mark.parametrize(
+    ("placeholder", "order", "key"),
+    [
+        ("{order!s}", None, "invoice:None"),
+        ("{order!s}", "", "invoice:"),
+        ("{order!r}", "", "invoice:''"),
+        ("{order}", 0, "invoice:0"),
+        ("{order}", False, "invoice:False"),
+        ("{order}", "None", "invoice:None"),
+    ],
+)
+def test_once_accepts_a_conversion_and_other_false_values(client, placeholder, order, key):
+    client.once(f"invoice:{placeholder}", ttl=60)(lambda order, note=None: "sent")(order)
+    assert client.once(key, ttl=60).peek().value == "sent"
+
+
+@pytest.mark.parametrize("decorator", ["locked", "rate_limit"])
+def test_names_without_a_shared_result_may_contain_none(client, decorator):
+    assert DECORATORS[decorator](client, "invoice:{order}")(lambda order: "sent")(None) == "sent"
+
+
+class Task:
+    """Like a task of Celery, which tests/guides uses itself."""
+
+    def __call__(self, order):
+        return order
+
+    def apply_async(self):
+        """Send the task to a worker."""
+
+
+@pytest.mark.parametrize("decorator", DECORATORS.values(), ids=DECORATORS)
+@pytest.mark.parametrize(
+    "task", [Task(), functools.wraps(Task())(lambda order: order)], ids=["task", "wrapped"]
+)
+def test_decorator_above_a_task_is_refused(client, decorator, task):
+    with pytest.raises(TypeError, match=r"below .*@app\.task"):
+        decorator(client, "invoice:{order}")(task)
+
+
+@pytest.mark.parametrize("decorator", DECORATORS.values(), ids=DECORATORS)
+def test_other_callable_objects_can_be_decorated(client, decorator):
+    assert decorator(client, "invoice")(mock.Mock(return_value="sent"))() == "sent"
