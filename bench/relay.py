@@ -30,6 +30,7 @@ def start_relay(url: str) -> Iterator[subprocess.Popen[bytes]]:
         with machine.on_all_cores():
             database = isolated_url(stack.enter_context(TemporaryPostgres(durable=True)))
             command = [sys.executable, "-m", "redislock", "relay", "--url", url, "--database", database]
+            subprocess.run([*command, "--claim-stream"], stdout=subprocess.DEVNULL, check=True)
             relay = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
             stack.callback(relay.kill)
         yield relay

@@ -309,6 +309,7 @@ def retire_stream(operator):
     url = operator.url(EXPORT_URL).replace("&change_stream=yes", PATIENT)
     invoke("deposit", "ann", 1, REDISLOCK_URL=url, code=OK)
     assert of_accounts <= keys()
+    assert not any(key.startswith("redislock:changes") for key in keys())
     operator.run(HEALTH, operator.master)
     assert "relay" not in operator.health().output
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -22,7 +23,7 @@ from redislock._cli._common import (
     open_client,
     option,
 )
-from redislock._cli._group import FAULT, UsageError, end_on_signals, print_error, print_text
+from redislock._cli._group import FAULT, UsageError, end_on_signals, print_error, print_text, print_warnings
 
 if TYPE_CHECKING:
     from redislock._relay.relay import Relay
@@ -46,6 +47,12 @@ def relay(
     prefix: Prefix = None,
     batch: Annotated[int, number("Maximum number of entries per transaction.", 1, 100_000)] = 5000,
     once: Annotated[bool, flag("Move the entries that exist, and stop.", "--once")] = False,
+    claim_stream: Annotated[
+        bool,
+        flag(
+            "Let the stream belong to this database from now on, and stop without copying.", "--claim-stream"
+        ),
+    ] = False,
     timeout: Annotated[
         float, duration("Timeout of each request in seconds; with --once, of the whole run.")
     ] = DEFAULT_TIMEOUT,
@@ -59,17 +66,28 @@ def relay(
     at any time: another one continues. While the database or Redis is down, the command waits.
     On a cluster, one relay copies the changes of all masters. If one is down, it continues with the others.
 
+    A stream belongs to the database of its first relay. A relay with another database copies nothing, and
+    redislock health says so. To change the stream's database on purpose, use --claim-stream.
+
     Exit codes: 0 for success, even after Ctrl-C; 3 if the command ends with a database or Redis error, or if
     --once leaves entries behind.
 
     Examples:
         redislock relay --database postgresql://shop@localhost/shop
         redislock relay --database sqlite:///shop.db --once
+        redislock relay --database postgresql://shop@localhost/shop --claim-stream
     """
+    if claim_stream and once:
+        invalid("--claim-stream", "copies nothing; run it first, and then the command with --once")
     with (
+        print_warnings(logging.getLogger("redislock.relay")),
         open_client(url, prefix, timeout) as client,
         _open_relay(client, database, batch=batch, timeout=timeout) as opened,
     ):
+        if claim_stream:
+            opened.ownership.claim()
+            print_text(f"the stream {opened.stream.key} now belongs to {opened.database.url}")
+            return
         print_text(f"moving changes from {client.url} to {opened.database.url}")
         is_unfinished = once and not opened.drain(timeout)
         if not once:

@@ -37,6 +37,21 @@ BEGIN READ ONLY;
 SET LOCAL application_name = 'redislock audit';
 SET LOCAL lock_timeout = '{:g}s'
 """
+# A commit waits for a synchronous standby only if its transaction has written something. While it waits, it
+# keeps its locks. So later attempts fail at the lock, instead of leaving more and more waiting processes.
+_WRITE_SOMETHING: Final = """
+DO $$ BEGIN
+  UPDATE redislock_database SET id = id;
+  IF NOT FOUND THEN RAISE no_data_found; END IF;
+EXCEPTION WHEN undefined_table OR insufficient_privilege OR no_data_found THEN
+  PERFORM pg_advisory_xact_lock(hashtext('redislock standby'));
+  CREATE TEMPORARY TABLE redislock_written () ON COMMIT DROP;
+END $$
+"""
+_USE_SCHEMA_OF_TABLE: Final = """
+SELECT set_config('search_path', relnamespace::regnamespace::text, true)
+FROM pg_class WHERE oid = %s::regclass
+"""
 # A relay that freezes before its commit blocks the others, which insert the same rows.
 _END_FROZEN_RELAYS: Final = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -147,20 +162,42 @@ class Database:
             yield connection
             connection.commit()
 
+    @contextlib.contextmanager
+    def beside_table(self, *, defines: bool = False) -> Iterator[sa.Connection]:
+        """Like `transaction`, but names mean objects in the table's schema, whatever the user's search path.
+
+        Args:
+            defines: exclude other relays that create or replace something. Otherwise nothing is committed.
+        """
+        with self._connect() as connection:
+            self._begin(connection, writes=defines)
+            if not self._is_sqlite:
+                connection.exec_driver_sql(_USE_SCHEMA_OF_TABLE, (self._table.name,))
+            if defines:
+                self._exclude_other_relays(connection)
+            yield connection
+            if defines:
+                connection.commit()
+
+    def wait_for_standby(self) -> None:
+        """Return when a synchronous standby, if there is one, has all that is committed."""
+        if not self._is_sqlite:
+            with self.transaction() as connection:
+                connection.exec_driver_sql(_WRITE_SOMETHING)
+
     def insert(self, rows: Sequence[Sequence[Any]]) -> None:
-        """Insert rows with all columns in one transaction. Skip those that exist."""
+        """Insert rows with all columns in one transaction. Skip those that exist.
+
+        Afterwards, a synchronous standby has them all.
+        """
         if not rows:
             return
         table = self._table
         with self.transaction() as connection:
             if self._is_sqlite:
                 connection.execute(sqlite.insert(table).on_conflict_do_nothing(), _to_dicts(table, rows))
-            elif len(rows) < _ROWS_FOR_COPY:
-                source = f"json_populate_recordset(CAST(NULL AS {table.name}), %s)"
-                as_json = json.dumps(_to_dicts(table, rows), ensure_ascii=False)
-                connection.exec_driver_sql(_insert_from(source, table), (as_json,))
-            else:
-                connection.exec_driver_sql(_insert_from(_copy(connection, table, rows), table))
+            elif _insert_into_postgres(connection, table, rows) < len(rows):
+                connection.exec_driver_sql(_WRITE_SOMETHING)  # the skipped rows may be only on the primary
 
     @contextlib.contextmanager
     def _connect(self) -> Iterator[sa.Connection]:
@@ -183,6 +220,10 @@ class Database:
         else:
             driver.begin(only_reads=self._only_reads)
 
+    def _exclude_other_relays(self, connection: sa.Connection) -> None:
+        if not self._is_sqlite:  # which has only one writer
+            connection.exec_driver_sql("SELECT pg_advisory_xact_lock(hashtext('redislock relay'))")
+
     def _prepare_table(self, connection: sa.Connection) -> None:
         """Create the table if it is missing. Refuse one that lacks a column."""
         table = self._table
@@ -192,8 +233,7 @@ class Database:
                 raise redislock.ServerError(f"the database {self.url} has no table {table.name}")
             connection.rollback()
             self._begin(connection, writes=True)
-            if not self._is_sqlite:
-                connection.exec_driver_sql("SELECT pg_advisory_xact_lock(hashtext('redislock relay'))")
+            self._exclude_other_relays(connection)
             table.create(connection, checkfirst=True)
         existing = {column["name"] for column in sa.inspect(connection).get_columns(table.name)}
         connection.commit()
@@ -215,6 +255,15 @@ class Database:
                 return redislock.ConnectionError(f"the database {self.url} is not available: {reason}")
             return redislock.ServerError(f"the database {self.url} has refused a statement: {reason}")
         return redislock.Error(f"another transaction holds a lock in the database {self.url}")
+
+
+def _insert_into_postgres(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> int:
+    """Insert the rows that do not exist, and return their number."""
+    if len(rows) >= _ROWS_FOR_COPY:
+        return connection.exec_driver_sql(_insert_from(_copy(connection, table, rows), table)).rowcount
+    source = f"json_populate_recordset(CAST(NULL AS {table.name}), %s)"
+    as_json = json.dumps(_to_dicts(table, rows), ensure_ascii=False)
+    return connection.exec_driver_sql(_insert_from(source, table), (as_json,)).rowcount
 
 
 def _insert_from(source: str, table: sa.Table) -> str:

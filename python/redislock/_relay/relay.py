@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 import redislock
 from redislock._relay.database import Database
+from redislock._relay.ownership import Ownership
 from redislock._relay.schema import account_changes, to_rows
 from redislock._relay.stream import Answers, Stream
 
@@ -29,6 +30,7 @@ _IDLE_PAUSE: Final = 0.01
 _CLUSTER_PAUSE: Final = 1.0  # after each round, which sends a command for each slot
 _CONFLICT_PAUSE: Final = 0.02
 _ERROR_PAUSE: Final = 0.2
+_IDLE_CHECK_INTERVAL: Final = 1.0
 _REPORT_INTERVAL: Final = 1.0
 _REPORT_RETRY_INTERVAL: Final = 30.0
 
@@ -41,14 +43,24 @@ class Relay:
         database: ``postgresql://...`` or ``sqlite:///file``. The first step connects to it.
         batch: maximum number of entries per transaction.
         timeout: seconds to wait for the database, unless it is working on a statement.
+        checks_database: copy only to the database that the stream belongs to, see `ownership.py`.
     """
 
     def __init__(
-        self, client: redislock.Client, database: str, *, batch: int = 5000, timeout: float = 5.0
+        self,
+        client: redislock.Client,
+        database: str,
+        *,
+        batch: int = 5000,
+        timeout: float = 5.0,
+        checks_database: bool = True,
     ) -> None:
         self.stream = Stream(client)
         self.database = Database(database, timeout, account_changes)
+        self.ownership = Ownership(self.stream, self.database)
         self.batch = batch
+        self._checks_database = checks_database
+        self._accepted_until = 0.0
         self._remaining: dict[str, int] = {}  # entries that this round has yet to copy, by part
         self._round_error: redislock.Error | None = None
         # The rest is only for people. No step depends on it.
@@ -98,13 +110,17 @@ class Relay:
         """Move one batch. Return False if the stream is empty.
 
         Raises:
-            redislock.Error: Redis or the database has failed. If only some parts have failed, each step of
-                the round raises their error after it has moved its batch.
+            redislock.Error: Redis or the database has failed, or the stream belongs to another database. If
+                only some parts have failed, each step of the round raises their error after it has moved its
+                batch.
         """
         remaining, self._remaining = self._remaining, {}  # an error of the database ends the round
         self.database.check()  # so that a failure is also reported while the stream is empty
         if not remaining:
             remaining, self._round_error = self.stream.lengths_to_copy()
+            # An idle relay must notice a missing or another id, too, and a refused one need not read a batch.
+            if time.monotonic() >= self._accepted_until and (remaining or not self._round_error):
+                self._check_database()
         gc.disable()  # a batch has many objects and no cycles, so collections would only cost time
         try:
             self._remaining = self._continue_round(remaining) if remaining else {}
@@ -132,6 +148,7 @@ class Relay:
     def _move(self, batch: dict[str, int]) -> Answers[int]:
         """Move at most so many entries of each part in one transaction. Return how many are stored."""
         found, read_error = self.stream.read(batch)
+        self._check_database()  # after reading, so that no entry that is newer than a claim is taken away
         # All relays insert the parts in the same order, so their transactions cannot deadlock.
         self.database.insert(to_rows(self.stream.key, list(chain.from_iterable(found.values()))))
         trimmed, trim_error = self.stream.trim(
@@ -141,6 +158,12 @@ class Relay:
             time.sleep(_CONFLICT_PAUSE)
         self.moved += sum(len(found[part]) for part in trimmed if trimmed[part])
         return Answers({part: len(found[part]) for part in trimmed}, read_error or trim_error)
+
+    def _check_database(self) -> None:
+        self._accepted_until = 0.0
+        if self._checks_database:
+            self.ownership.check(has_failing_master=self._round_error is not None)
+        self._accepted_until = time.monotonic() + _IDLE_CHECK_INTERVAL
 
     def _try_step(self) -> bool:
         """Do a step, and report it for `redislock health`. Return whether it found entries and no error."""

@@ -1,4 +1,4 @@
-"""The table of changes and the view of orders. Times are milliseconds since 1970."""
+"""The tables and views of the relay. Times are milliseconds since 1970."""
 
 from __future__ import annotations
 
@@ -38,6 +38,9 @@ account_changes = Table(
 )
 """One row for the `n`th account of each entry."""
 
+database_id = Table("redislock_database", MetaData(), Column("id", Text, primary_key=True))
+"""One row with a random id, see `ownership.py`."""
+
 _ORDER_ACTIONS: Final = ", ".join(f"'{action}'" for action in (*ON_REDIS, "move", "confirm"))
 
 # An id can be used again when its record has expired. So the orders with one id are numbered, and a refund
@@ -60,11 +63,19 @@ FROM (
 ) AS summed
 WHERE amount < 0
 """  # noqa: S608 - our names
-"""The view `redislock_orders`: one row for each item of each order. It is created with its table."""
+"""One row for each item of each order."""
 
-for _dialect, _create in (("postgresql", "CREATE OR REPLACE VIEW"), ("sqlite", "CREATE VIEW IF NOT EXISTS")):
-    _statement = DDL(f"{_create} redislock_orders AS {_ORDERS}")  # type: ignore[no-untyped-call]
-    event.listen(account_changes, "after_create", _statement.execute_if(dialect=_dialect))
+VIEWS: Final = {"redislock_orders": _ORDERS}
+"""The query of each view. A view may use earlier ones.
+
+They are created with the table, and `views.py` replaces those that differ. So a new version of a view must
+keep the names, types and order of the columns. It may add columns at the end.
+"""
+
+for _name, _query in VIEWS.items():
+    for _dialect, _create in (("postgresql", "OR REPLACE VIEW"), ("sqlite", "VIEW IF NOT EXISTS")):
+        _statement = DDL(f"CREATE {_create} {_name} AS {_query.replace('%', '%%')}")  # type: ignore[no-untyped-call]
+        event.listen(account_changes, "after_create", _statement.execute_if(dialect=_dialect))
 
 
 def to_rows(stream: str, entries: Sequence[Entry]) -> list[tuple[Any, ...]]:

@@ -61,6 +61,7 @@ class Stream:
         self.key = self._keys.name
         """The value of the table's column `stream`."""
         self._status_key = f"{self.key}:status"
+        self._owner_key = f"{self.key}:database"
         self._report_ttl = _CLUSTER_REPORT_TTL if self.is_on_cluster else _REPORT_TTL
         self._parts = [self.key, *self._keys.parts()]
         self._make = _core.Relay(client._options)
@@ -122,10 +123,8 @@ class Stream:
         requests = {part: {"count": count} for part, count in counts.items()}
         found, error = self._call_with("read", requests, acks=self.client._options.acks)
         if isinstance(error, redislock.NotReplicatedError):
-            # The rest of the message is for callers that have changed something.
-            reason = str(error).split(", but ", 1)[-1].partition("; repeat")[0]
             error = redislock.NotReplicatedError(
-                f"copying pauses, because a failover could undo the next change: {reason}"
+                f"copying pauses, because a failover could undo the next change: {_missing_replicas(error)}"
             )
         return Answers({part: [parse_entry(*entry) for entry in found[part]] for part in found}, error)
 
@@ -133,6 +132,27 @@ class Stream:
         """Delete each part's entries up to this one. If it is gone, delete nothing, and answer False."""
         requests = {part: {"id": last.id, "digest": last.digest} for part, last in last_entries.items()}
         return self._call_with("trim", requests)
+
+    # ---- The id of the stream's database, see `ownership.py`
+
+    def owner(self) -> str:
+        """Return the id, or an empty text."""
+        return self._call_for_owner("owner")
+
+    def offer_owner(self, database_id: str) -> str:
+        """Store this id unless there is one. Return the stored id."""
+        return self._call_for_owner("set_owner", id=database_id, replaces=False)
+
+    def replace_owner(self, database_id: str) -> None:
+        """Store this id, and wait for the replicas of `acks`."""
+        try:
+            self._call_for_owner("set_owner", acks=self.client._options.acks, id=database_id, replaces=True)
+        except redislock.NotReplicatedError as error:
+            message = f"a failover could undo the claim, so repeat it: {_missing_replicas(error)}"
+            raise redislock.NotReplicatedError(message) from None
+
+    def _call_for_owner(self, operation: str, *, acks: int = 0, **fields: object) -> str:
+        return str(self._call_with(operation, {self._owner_key: fields}, acks=acks).of_all()[self._owner_key])
 
     # ---- For `health` and the audit
 
@@ -183,6 +203,11 @@ class Stream:
 
     def _command(self, *words: str) -> Any:
         return self.client._run(_core.Probe(self.client._options).command(words), acks=0)
+
+
+def _missing_replicas(error: redislock.NotReplicatedError) -> str:
+    """Return the reason in a message. The rest is for callers that have changed an account."""
+    return str(error).split(", but ", 1)[-1].partition("; repeat")[0]
 
 
 def _to_position(now: int, last_id: str, oldest_id: str) -> Position:

@@ -1,9 +1,10 @@
 -- All that the relay does on Redis, and what the audit needs of the stream. It never reads or writes an account.
 --
--- KEYS  1 the change stream or one of its parts; for `report` and `reports`, the status of the relays
+-- KEYS  1 the change stream or one of its parts; for `report` and `reports`, the status of the relays; for
+--         `owner` and `set_owner`, the hash with the id of the stream's database
 -- ARGV  1 the request as JSON: `operation`, and the fields that stand above its function
 -- reply JSON
-local stream, status = KEYS[1], KEYS[1]
+local stream, status, database = KEYS[1], KEYS[1], KEYS[1]
 local request = cjson.decode(ARGV[1])
 
 local MAX_BYTES = 2000000  -- of the entries in one reply
@@ -71,6 +72,23 @@ function operations.trim()
   return true
 end
 
+-- ---- The id of the stream's database
+
+-- Returns it, or ''. The relay's user has neither GET nor HGET.
+function operations.owner()
+  local found = redis.call('HGETALL', database)
+  for i = 1, #found, 2 do
+    if found[i] == 'id' then return found[i + 1] end
+  end
+  return ''
+end
+
+-- Stores `id` if there is none, or if it `replaces` another. Returns the stored id.
+function operations.set_owner()
+  if request.replaces or operations.owner() == '' then redis.call('HSET', database, 'id', request.id) end
+  return operations.owner()
+end
+
 -- ---- For `redislock health`
 
 -- Stores the report that the `relay` runs, with its `problem`, for `ttl` ms.
@@ -105,11 +123,12 @@ function operations.position()
   return position
 end
 
-local only_reads = {reports = true, oldest = true, position = true}
+local only_reads = {reports = true, oldest = true, position = true, owner = true}
+local writes_hash = {report = true, set_owner = true}
 
 -- This write changes nothing. A replica refuses it. A full server allows it, and then all later writes of the script.
-if request.operation == 'report' then
-  redis.call('HDEL', status, '')
+if writes_hash[request.operation] then
+  redis.call('HDEL', KEYS[1], '')
 elseif not only_reads[request.operation] then
   redis.call('XDEL', stream, '0-0')
 end

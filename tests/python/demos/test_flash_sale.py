@@ -88,6 +88,14 @@ def test_large_sale_with_a_limit_per_user_and_a_stream_of_its_own(server, raw, d
 
 
 @pytest.mark.ci
+def test_next_sale_may_use_another_database(server, user, tmp_path):
+    sale = Sale("lua", server.url, user, stock=3, orders=3, processes=1)
+    for name in ("first", "second"):
+        report = flash_sale.run(dataclasses.replace(sale, database=f"sqlite:///{tmp_path}/{name}.db"))
+        assert report.counts.in_database == 3
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("source", ["option", "environment"])
 @pytest.mark.parametrize("servers", ["server", "cluster"])
 def test_sale_with_the_prefix_of_an_application_leaves_its_stream_and_stock(

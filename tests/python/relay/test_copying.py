@@ -132,6 +132,18 @@ def test_no_entry_can_be_refused(bank, relay, raw, database, json_and_copy):
     assert max(len((text or "").encode()) for row in rows for text in row) == 2000
 
 
+@on_both_databases
+@pytest.mark.parametrize("accounts", [[], ["ann"]])
+def test_entry_with_only_a_time_is_deleted_without_a_row(bank, relay, raw, database, accounts):
+    for name in accounts:
+        bank.init(name, 100)
+    future = time.time_ns() // 1_000_000 + 3_600_000
+    raw.xadd(STREAM, {"at": future}, id=f"{future}-0")
+    finish(relay)
+    assert (raw.xlen(STREAM), changes(database, "account")) == (0, [(name,) for name in accounts])
+    assert raw.xinfo_stream(STREAM)["last-generated-id"] == f"{future}-0"
+
+
 def test_database_error_stops_copying_until_it_is_gone(bank, relay, raw, database):
     """A skipped entry would be lost for good."""
     execute(

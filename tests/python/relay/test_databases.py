@@ -15,6 +15,7 @@ from shared.processes.programs import finish as finish_program
 from shared.processes.programs import redislock_command, start, start_python
 from shared.relay.relay_steps import (
     STREAM,
+    add_role,
     before_next,
     changes,
     execute,
@@ -48,7 +49,7 @@ def freeze(*arguments, **options):
     return original(*arguments, **options)
 
 with redislock.Client(url) as client, Relay(client, database) as relay:
-    relay.database.check()
+    relay.ownership.check(has_failing_master=False)  # so that the next commit is that of rows
     setattr(owner, name, freeze)
     assert relay.drain(60), relay.error
 """
@@ -165,8 +166,7 @@ def test_transactions_of_other_programs_are_not_ended(relay, database, ann_has_1
 
 @on_postgres
 def test_entry_remains_if_the_relay_may_not_insert(bank, relay, make_relay, database, user, ann_has_100):
-    execute(database, f'CREATE ROLE "{user}" LOGIN', f'GRANT INSERT ON redislock_account_changes TO "{user}"')
-    limited = make_relay(database=database.replace("postgres@", f"{user}@"))
+    limited = make_relay(database=add_role(database, user))
     finish(limited)
     execute(database, f'REVOKE INSERT ON redislock_account_changes FROM "{user}"')
     assert bank.withdraw("ann", 60)

@@ -191,5 +191,5 @@ def test_retired_stream_is_no_longer_used(bank, relay, raw, cli):
     [command] = re.findall(r"`redis-cli (DEL .*?)`", guide.PAGE)
     raw.execute_command(*command.split())
     cli("deposit", "ann", 1)
-    assert not raw.exists(STREAM)
+    assert raw.keys(f"{STREAM}*") == []
     assert "relay" not in cli("health")

@@ -9,7 +9,7 @@ from shared.servers.pgbouncer import start_pgbouncer
 from redislock._relay.database import _ROWS_FOR_COPY
 
 STATE = """
-SELECT name, setting FROM pg_settings
+SELECT name, setting FROM pg_settings WHERE name NOT LIKE 'plpgsql.%' -- appear when the language is loaded
 UNION ALL SELECT relname, 'temporary' FROM pg_class WHERE relpersistence = 't'
 UNION ALL SELECT name, 'prepared' FROM pg_prepared_statements
 UNION ALL SELECT name, 'cursor' FROM pg_cursors

@@ -8,7 +8,7 @@ import redis
 from shared.cluster.server_changes import pause, resume
 from shared.examples import changes_guide
 from shared.examples.acl_rules import documented_rule
-from shared.processes.command_line import OK, invoke
+from shared.processes.command_line import FAULT, OK, invoke
 from shared.relay.relay_steps import STREAM, before_next, changes, finish
 from shared.timing.waiting import wait_until
 
@@ -64,6 +64,15 @@ def test_copying_pauses_while_the_replica_is_missing(own_server, bank, make_rela
     request.getfixturevalue("replica")
     assert relay.drain(30), relay.error
     assert changes(database, "amount") == [(100,)]
+
+
+def test_claim_waits_for_the_replica(own_server, database, cli, request):
+    claim = ("relay", "--claim-stream", "--database", database, "--url")
+    message = cli(*claim, own_server.url + IMPATIENT, code=FAULT)
+    assert "0 of 1 replicas" in message
+    assert "idempotency_key" not in message
+    request.getfixturevalue("replica")
+    cli(*claim, own_server.url + PATIENT)
 
 
 def test_trimming_needs_no_replica(own_server, replica, ann_has_100, make_relay, raw, monkeypatch):

@@ -38,6 +38,12 @@ def execute(url, *statements):
             connection.execute(each)
 
 
+def add_role(database, name):
+    """Return the URL for a new user of PostgreSQL that may only insert into the table of changes."""
+    execute(database, f'CREATE ROLE "{name}" LOGIN', f'GRANT INSERT ON redislock_account_changes TO "{name}"')
+    return database.replace("postgres@", f"{name}@")
+
+
 def slow_down_inserts(database):
     """Let each row take three seconds, on PostgreSQL."""
     execute(

@@ -142,7 +142,8 @@ class RedisBackend:
         if sale.delivery == "outbox" and sale.database is not None:
             from redislock._relay.relay import Relay
 
-            self._relay = Relay(self.client, sale.database, timeout=_DATABASE_TIMEOUT)
+            # The sale has its own stream, and by default a new database in each run.
+            self._relay = Relay(self.client, sale.database, timeout=_DATABASE_TIMEOUT, checks_database=False)
             self._relay.stream.check_scheme()
             self._relay.database.check()  # creates the table, or fails before the sale begins
         return RelayThread(self._relay)

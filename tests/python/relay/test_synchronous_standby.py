@@ -1,0 +1,72 @@
+"""With a synchronous standby, Redis keeps each entry until the standby has its rows."""
+
+import pytest
+from shared.relay.relay_steps import STREAM, add_role, changes, execute, finish
+from shared.servers.sql_query import query
+from shared.servers.standby import start_primary_and_standby
+from shared.timing.waiting import wait_until
+
+import redislock
+
+pytestmark = pytest.mark.ci
+
+
+@pytest.fixture
+def servers():
+    with start_primary_and_standby() as (primary, standby, _):
+        execute(primary.url, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
+        wait_until(lambda: query(primary.url, "SELECT sync_state FROM pg_stat_replication") == [("sync",)])
+        yield primary, standby
+
+
+def fail(relay, times):
+    for _ in range(times):
+        with pytest.raises(redislock.Error, match="the database"):
+            relay.step()
+
+
+def restart(primary, relay):
+    """End the commit's wait for the standby. Its rows are visible afterwards."""
+    primary.kill()
+    primary.start()
+    relay.database.close()
+
+
+@pytest.mark.parametrize("may_use_id", [True, False])
+def test_entry_stays_if_the_primary_restarts_without_its_standby(servers, make_relay, bank, raw, may_use_id):
+    primary, standby = servers
+    finish(make_relay(database=primary.url))
+    url = primary.url if may_use_id else add_role(primary.url, "limited")
+    relay = make_relay(database=url, timeout=2)
+    finish(relay)
+    standby.kill()
+    bank.init("ann", 100)
+    fail(relay, 1)
+    restart(primary, relay)
+    assert changes(primary.url, "amount") == [(100,)]
+
+    fail(relay, 3)
+    assert raw.xlen(STREAM) == 1
+    assert query(primary.url, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") == [(1,)]
+
+    standby.start()
+    assert relay.drain(30), relay.error
+    primary.kill()
+    execute(standby.url, "SELECT pg_promote()")
+    assert (raw.xlen(STREAM), changes(standby.url, "amount")) == (0, [(100,)])
+
+
+def test_stream_gets_no_id_that_the_standby_lacks(servers, make_relay, ann_has_100):
+    """Otherwise the promoted standby would count as another database."""
+    primary, standby = servers
+    relay = make_relay(database=primary.url, timeout=2)
+    relay.database.check()
+    standby.kill()
+    fail(relay, 1)
+    restart(primary, relay)
+    fail(relay, 1)
+    primary.kill()
+    standby.start()
+    execute(standby.url, "SELECT pg_promote()")
+    finish(make_relay(database=standby.url))
+    assert changes(standby.url, "amount") == [(100,)]
