@@ -20,6 +20,7 @@ from redislock._relay.database import Database
 from redislock._relay.ownership import Ownership
 from redislock._relay.schema import account_changes, to_rows
 from redislock._relay.stream import Answers, Stream
+from redislock._relay.views import Views
 
 if TYPE_CHECKING:
     import threading
@@ -59,6 +60,7 @@ class Relay:
         self.database = Database(database, timeout, account_changes)
         self.ownership = Ownership(self.stream, self.database)
         self.batch = batch
+        self._views = Views(self.database)
         self._checks_database = checks_database
         self._accepted_until = 0.0
         self._remaining: dict[str, int] = {}  # entries that this round has yet to copy, by part
@@ -116,6 +118,7 @@ class Relay:
         """
         remaining, self._remaining = self._remaining, {}  # an error of the database ends the round
         self.database.check()  # so that a failure is also reported while the stream is empty
+        self._views.update()
         if not remaining:
             remaining, self._round_error = self.stream.lengths_to_copy()
             # An idle relay must notice a missing or another id, too, and a refused one need not read a batch.
