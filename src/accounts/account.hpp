@@ -32,7 +32,7 @@ std::shared_ptr<const client_state> make_client_state(key_scheme scheme, bool ch
 /// Settings of a call.
 struct settings {
     std::shared_ptr<const client_state> client = std::make_shared<client_state>();
-    std::uint32_t history_limit = defaults::history_limit;  ///< 0: no history
+    std::optional<std::uint32_t> history_limit;  ///< 0: no history; empty: see ledger/history.lua
     nanos idempotency_ttl = defaults::idempotency_ttl;
     std::uint32_t max_retries = defaults::max_retries;
     nanos lock_wait = defaults::lock_wait;
@@ -41,7 +41,10 @@ struct settings {
     std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
     std::string memo;                          ///< for history and change stream; empty: none
     std::optional<std::string> buyer;          ///< from `Stock`; a repetition must have the same one, or ""
+    bool is_load_test = false;  ///< it marks the accounts that it creates, see `account_keys::mark`
 
+    /// How many entries a history has after it was cut.
+    std::uint32_t history_length() const noexcept { return history_limit.value_or(defaults::history_limit); }
     bool has_buyer() const noexcept { return buyer && !buyer->empty(); }
 };
 

@@ -144,6 +144,7 @@ result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
 }
 
 budget_outcome reserve(engine::context& ctx, const settings& settings, const request& request) {
+    ctx.declare(engine::intent::begin);
     for (;;) {
         auto reply = co_await reserve_once(ctx, settings, request);
         if (!reply) co_return std::move(reply.error());
@@ -172,6 +173,7 @@ budget_outcome confirm(engine::context& ctx, const settings& settings, const req
 
 budget_outcome refund(engine::context& ctx, const settings& settings, const request& request,
                       const charges& refunds, const std::string& key) {
+    ctx.declare(engine::intent::remove);
     call refunding{.script = &scripts::refund, .action = "refund", .ttl = settings.idempotency_ttl};
     add_field(refunding.options, "key", encode_name(key, " /;"));
     return call_stored(ctx, settings, request, std::move(refunding), &refunds);
@@ -199,6 +201,7 @@ budget_outcome find(engine::context& ctx, const settings& settings, const reques
 }
 
 budget_outcome move(engine::context& ctx, const settings& settings, const request& request) {
+    ctx.declare(engine::intent::begin);
     const call moving = change_call(settings, "move", request.id);
     const auto reply = co_await run_call(ctx, settings, request, moving);
     if (!reply) co_return reply.error();
@@ -234,6 +237,7 @@ engine::task<result<reservation_list>> open_reservations(engine::context& ctx, c
 
 budget_outcome use_quota(engine::context& ctx, const settings& settings, const request& request,
                          bool only_peeks) {
+    if (!only_peeks) ctx.declare(engine::intent::begin);
     call counting{.script = &scripts::quota,
                   .action = "quota",
                   .policy = only_peeks ? engine::resend::read : engine::resend::recorded,

@@ -7,6 +7,7 @@
 
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
+#include "accounts/history.hpp"
 #include "accounts/scripts.hpp"
 
 namespace redislock::accounts {
@@ -18,6 +19,15 @@ bool has_entries(const request& request) {
         return named_budget.is_tuple || !named_budget.sources.back().keys.is_quota();
     };
     return std::any_of(request.budgets.begin(), request.budgets.end(), has_account);
+}
+
+const account_keys& first_account(const request& request) {
+    return request.budgets.front().sources.front().keys;
+}
+
+// Stocks and quotas have no marks.
+bool changes_mark(const request& request, const call& call) {
+    return call.replaces && first_account(request).kind.empty();
 }
 
 std::vector<std::string> keys_of_call(const settings& settings, const request& request, const call& call) {
@@ -32,16 +42,20 @@ std::vector<std::string> keys_of_call(const settings& settings, const request& r
             if (!request.id.empty()) keys.push_back(record_key_of(records, call.action, request.id));
         }
     }
-    const account_keys& first = request.budgets.front().sources.front().keys;
+    const account_keys& first = first_account(request);
     keys.push_back(absent_key_of(first));
     const client_state& client = *settings.client;
     if (client.stream && has_entries(request)) keys.push_back(client.stream->key_for(first.balance));
     if (!call.lock_token.empty()) keys.push_back(first.lock());
+    if (changes_mark(request, call)) keys.push_back(first.mark());
     return keys;
 }
 
 std::string options_of(const settings& settings, const request& request, const call& call) {
     std::string options = call.options;
+    if (call.replaces)
+        add_field(options, "replaces", first_account(request).has_pattern ? "string" : "anything");
+    if (changes_mark(request, call)) add_field(options, "mark", settings.is_load_test ? "new" : "none");
     if (settings.buyer) add_field(options, "buyer", encode_memo(*settings.buyer));
     if (!settings.client->stream || !has_entries(request)) return options;
     add_field(options, "stream");
@@ -68,19 +82,12 @@ void add_call(engine::batch& batch, const settings& settings, const request& req
     const std::string names = names_of(request.budgets);
     const std::string options = options_of(settings, request, call);
     const std::string memo = encode_memo(settings.memo);
-    const digits history_limit(settings.history_limit);
+    const std::string history_limit = history_argument(settings);
     const digits ttl(call.ttl / millisecond);
     const bool needs_ttl = !request.id.empty() || !call.lock_token.empty() || !options.empty();
-    const std::array<std::string_view, 10> all{call.action,
-                                               names,
-                                               amounts,
-                                               floors,
-                                               history_limit.view(),
-                                               request.id,
-                                               needs_ttl ? ttl.view() : "",
-                                               memo,
-                                               call.lock_token,
-                                               options};
+    const std::array<std::string_view, 10> all{
+        call.action, names,           amounts, floors, history_limit, request.id, needs_ttl ? ttl.view() : "",
+        memo,        call.lock_token, options};
     batch.policy = call.policy;
     batch.shows_no_change = is_refusal;
     batch.evalsha(*call.script, keys_of_call(settings, request, call), without_empty_end(all));

@@ -21,6 +21,7 @@ struct call {
     std::string options = {};  ///< named fields, see the script
     std::string_view lock_token = {};
     bool obeys_backlog = false;  ///< a full change stream refuses it
+    bool replaces = false;       ///< it sets or deletes the balance, whatever that is
 };
 // NOLINTEND(readability-redundant-member-init)
 

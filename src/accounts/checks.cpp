@@ -30,7 +30,7 @@ amount sum_of_money(const request& request) {
 result<done> check_settings(const settings& settings) {
     if (settings.idempotency_ttl < second) return invalid("idempotency_ttl must be at least 1 second");
     if (settings.memo.size() > 256) return invalid("memo must be at most 256 bytes long");
-    auto checked = check_range(settings.history_limit, "history_limit", allowed::history_limit);
+    auto checked = check_range(settings.history_length(), "history_limit", allowed::history_limit);
     return checked ? check_range(settings.floor, "floor", allowed::floor) : checked;
 }
 

@@ -9,6 +9,13 @@
 namespace redislock::accounts {
 namespace {
 
+error other_keys_error(std::string_view key, std::string_view id, const std::string& pattern) {
+    return {errc::configuration,
+            "'" + std::string(id) + "' is stored for another of its budgets, but not for the key '" +
+                std::string(key) + "'; nothing was changed; pass the same " + pattern +
+                "_key and prefix as the application (for commands: --" + pattern + "-key and --prefix)"};
+}
+
 error corrupt(std::string_view key) {
     return {errc::corrupt_balance,
             "key '" + std::string(key) +
@@ -122,6 +129,8 @@ error script_error(const wire::reply& reply, std::string_view id) {
     const std::string key = decode_name(field(reply.text, "key")).value_or("");
     if (status == "corrupt") return corrupt(key);
     if (status == "wrong_type") return wrong_type_error(key);
+    if (status == "other_balance_key") return other_keys_error(key, id, "balance");
+    if (status == "other_stock_key") return other_keys_error(key, id, "stock");
     if (status == "mismatch") return mismatch_error(key.empty() ? id : key);
     for (const auto& known_refusal : refusals) {
         if (status == known_refusal.status)

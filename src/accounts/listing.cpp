@@ -88,6 +88,7 @@ engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& sche
 
 engine::task<result<removal_step>> remove_limits(engine::context& ctx, const settings& settings,
                                                  const account_keys& stock, const std::string& cursor) {
+    ctx.declare(engine::intent::remove);
     const std::string start = stock.stem + ":limit:";
     const auto page = co_await scan_keys(ctx, quote_pattern(start) + "*", cursor);
     if (!page) co_return page.error();

@@ -18,11 +18,12 @@ constexpr nanos min_creation_ttl = 60 * second;
 
 outcome create(engine::context& ctx, const settings& settings, request account, bool if_missing,
                std::int64_t expires_at_ms) {
+    ctx.declare(engine::intent::begin);
     call creating{.script = &scripts::init,
                   .action = if_missing ? "create" : "init",
                   .policy = if_missing ? engine::resend::recorded : engine::resend::never,
-                  .ttl = std::max(min_creation_ttl, 2 * ctx.timeout())};
-    add_field(creating.options, "replaces");
+                  .ttl = std::max(min_creation_ttl, 2 * ctx.timeout()),
+                  .replaces = true};
     if (if_missing) add_field(creating.options, "if_missing");
     if (expires_at_ms != 0) add_field(creating.options, "expires_at", digits(expires_at_ms).view());
     if (if_missing) account.id = random_token();
@@ -55,6 +56,7 @@ outcome change_in_ledger(engine::context& ctx, const settings& settings, const c
 
 outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
                          std::string_view action) {
+    ctx.declare(engine::intent::begin);
     auto sent = ctx.make_request();
     add_short_path(sent->batch, settings, change, added, action);
     const auto reply = co_await send_short_path(ctx, std::move(sent), change.keys);
@@ -74,6 +76,7 @@ outcome add(engine::context& ctx, const settings& settings, const change& change
 
 outcome expire(engine::context& ctx, const settings& settings, const account_keys& keys,
                std::int64_t expires_at_ms) {
+    ctx.declare(engine::intent::begin);
     // Never sent again: it could overwrite the time that another caller has set since.
     call expiring{.script = &scripts::expire, .action = "expire", .policy = engine::resend::never};
     if (expires_at_ms != 0) add_field(expiring.options, "expires_at", digits(expires_at_ms).view());
@@ -91,9 +94,19 @@ engine::task<result<std::optional<std::int64_t>>> expiry(engine::context& ctx, c
 }
 
 outcome remove(engine::context& ctx, const settings& settings, const request& request) {
-    call removing{.script = &scripts::remove, .action = "delete", .policy = engine::resend::never};
-    add_field(removing.options, "replaces");
+    ctx.declare(engine::intent::remove);
+    call removing{
+        .script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .replaces = true};
     return run_script(ctx, settings, request, std::move(removing));
+}
+
+engine::task<result<bool>> is_unmarked(engine::context& ctx, const account_keys& keys) {
+    auto sent = ctx.make_request(engine::resend::read, "EXISTS", keys.balance);
+    sent->batch.commands.add("EXISTS", keys.mark());
+    const auto replies = co_await ctx.send(std::move(sent));
+    if (!replies) co_return replies.error();
+    if (const auto* failure = replies->failure()) co_return wire::to_error(*failure);
+    co_return (*replies)[0].integer == 1 && (*replies)[1].integer == 0;
 }
 
 engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const settings& settings,
@@ -122,9 +135,9 @@ engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const 
 engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, const settings& settings,
                                                          const account_keys& keys) {
     std::vector<history_entry> entries;
-    if (settings.history_limit == 0) co_return entries;
-    auto reply =
-        co_await ctx.execute(engine::resend::read, "LRANGE", keys.history(), 0, settings.history_limit - 1);
+    if (settings.history_length() == 0) co_return entries;
+    auto reply = co_await ctx.execute(engine::resend::read, "LRANGE", keys.history(), 0,
+                                      settings.history_length() - 1);
     if (!reply) co_return std::move(reply.error());
     if (reply->type != wire::reply::kind::array) co_return wire::unexpected_reply(*reply);
     for (const auto& item : reply->items) {

@@ -58,7 +58,10 @@ outcome remove(engine::context& ctx, const settings& settings, const request& re
 engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const settings& settings,
                                                     const account_keys& keys);
 
-/// At most `settings.history_limit` entries, newest first.
+/// Whether the account exists, and no load test has created it.
+engine::task<result<bool>> is_unmarked(engine::context& ctx, const account_keys& keys);
+
+/// At most `settings.history_length()` entries, newest first.
 engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, const settings& settings,
                                                          const account_keys& keys);
 

@@ -10,6 +10,7 @@ namespace redislock::accounts {
 engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, const settings& settings,
                                                           const account_keys& keys,
                                                           const std::string& idempotency_key) {
+    ctx.declare(engine::intent::begin);  // so that a refusal precedes the rule
     if (!idempotency_key.empty()) {
         const request account = request_of(keys, 0, idempotency_key);
         const auto earlier = co_await find(ctx, settings, account);
@@ -21,6 +22,7 @@ engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, 
 
 outcome commit_rule(engine::context& ctx, const settings& settings, const change& change,
                     const rule_commit& commit) {
+    ctx.declare(engine::intent::begin);
     call committing = change_call(settings, to_string(commit.chosen), change.idempotency_key);
     add_field(committing.options, "expected", commit.expected ? digits(*commit.expected).view() : "-");
     committing.lock_token = commit.token;

@@ -7,6 +7,7 @@
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
+#include "accounts/history.hpp"
 #include "accounts/scripts.hpp"
 
 namespace redislock::accounts {
@@ -36,7 +37,7 @@ void add_short_path(engine::batch& batch, const settings& settings, const change
     const std::string account = identity_of(change.keys);
     const digits signed_amount(added);
     const digits floor(settings.floor);
-    const digits history_limit(settings.history_limit);
+    const std::string history_limit = history_argument(settings);
     const digits result_ttl(settings.idempotency_ttl / millisecond);
     const digits backlog(settings.backlog);
     const std::string memo = encode_memo(settings.memo);
@@ -45,7 +46,7 @@ void add_short_path(engine::batch& batch, const settings& settings, const change
                                                      account,
                                                      signed_amount.view(),
                                                      floor.view(),
-                                                     history_limit.view(),
+                                                     history_limit,
                                                      id,
                                                      id.empty() ? "" : result_ttl.view(),
                                                      settings.client->stream ? backlog.view() : "",

@@ -172,6 +172,11 @@ public:
         return make(timeout, accounts::balance, settings_, keys_of(user));
     }
 
+    operation_ptr is_unmarked(const py::object& user) const {
+        return make(py::none(), accounts::is_unmarked, keys_of(user));
+    }
+    void join_load_test() noexcept { settings_.is_load_test = true; }
+
     operation_ptr expires_at(const py::object& user, const py::object& timeout) const {
         return make(timeout, accounts::expiry, settings_, keys_of(user));
     }
@@ -325,6 +330,10 @@ void register_accounts(py::module_& m) {
              "List the open reservations as tuples: id, amount, seconds until it expires.")
         .def("expires_at", &accounts_factory::expires_at, "user"_a, "timeout"_a = none,
              "Read when an account expires, in ms since 1970. The result is None if it does not.")
+        .def("is_unmarked", &accounts_factory::is_unmarked, "user"_a,
+             "Read whether the account exists, and no load test has created it.")
+        .def("join_load_test", &accounts_factory::join_load_test,
+             "Mark the accounts that `create` and `init` create from now on. Call this before any operation.")
         .def("health", &accounts_factory::health, "timeout"_a = none,
              "Check the server and its settings. The result is a Health.")
         .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "timeout"_a = none,

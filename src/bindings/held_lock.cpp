@@ -48,6 +48,10 @@ std::optional<python_held_lock> next_lost(const py::object& seconds) {
         found = locks::next_loss(timeout);
     }
     if (!found) return std::nullopt;
+    if (std::string warning = found->take_warning(); !warning.empty()) {
+        emit_log({{engine::log_level::warning, std::move(warning)}});
+        return std::nullopt;
+    }
     return python_held_lock(std::move(found), nullptr, false);
 }
 
@@ -77,6 +81,10 @@ void register_held_lock(py::module_& m) {
         .def_property_readonly(
             "lost", [](const python_held_lock& self) { return self.lock->lost(monotonic_now()); },
             "Whether the lease has ended, or the server has reported the loss.")
+        .def_property_readonly(
+            "renewal_failure",
+            [](const python_held_lock& self) { return to_message(self.lock->renewal_failure()); },
+            "Why the last renewal has failed; empty if it has not.")
         .def_property_readonly("released", [](const python_held_lock& self) { return self.lock->released(); })
         .def_readwrite("kept", &python_held_lock::kept,
                        "Whether the caller has stored this object. If not, deleting the object releases\n"
@@ -108,7 +116,8 @@ void register_held_lock(py::module_& m) {
              "Run an operation that has not started, and then release the lock. Wait for neither.");
     m.def("next_lost", &next_lost, "seconds"_a,
           "Wait until a lock acquired with `renew` or `watched` is lost, or an object with\n"
-          "`reports_deletion` is deleted. Return the lock, or None after `seconds`.");
+          "`reports_deletion` is deleted. Return the lock, or None after `seconds`.\n"
+          "A failed renewal also ends the wait: this function logs it, and returns None.");
 }
 
 }  // namespace redislock::bindings

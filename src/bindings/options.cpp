@@ -30,7 +30,7 @@ client_options make_options(const std::string& url,
     client_options options;
     options.server = unwrap(wire::parse_url(url));
     options.server.library_version = REDISLOCK_VERSION;
-    options.server.warns_of_eviction = true;
+    options.server.checks_eviction = true;
     for (const auto& [name, value] : overrides) unwrap(wire::set_option(options.server, name, value));
     if (credentials) {
         if (!options.server.username.empty() || !options.server.password.empty()) {
@@ -78,6 +78,17 @@ void reset_statistics(const client_options& options) {
     options.statistics->clear();
     options.outage->counts->open = 0;
     options.outage->counts->lost = 0;
+}
+
+void protect_server(const std::optional<client_options>& options, std::string message) {
+    std::optional<engine::protected_server> server;
+    if (options) server = {options->server, std::move(message)};
+    engine::protect_server(std::move(server));
+}
+
+void check_protection(const client_options& options) {
+    if (const auto* refusal = engine::refuse_if_protected(options.server))
+        raise({errc::configuration, *refusal});
 }
 
 void register_credentials(py::module_& m) {
@@ -151,10 +162,23 @@ void register_options(py::module_& m) {
             [](const client_options& self) { return self.server.deployment == wire::deployment::cluster; },
             "Whether the URL names a cluster.")
         .def_property_readonly("acks", [](const client_options& self) { return self.server.acks; })
+        .def(
+            "has_database_of",
+            [](const client_options& self, const client_options& other) {
+                return engine::is_same_database(self.server, other.server);
+            },
+            "other"_a, "Return whether both name the same address and database. False for memory://.")
+        .def("check_protection", &check_protection, "Raise ConfigurationError after `protect_server`.")
         .def("statistics", &read_statistics, "Return what `Statistics` contains, as a dict.")
         .def("reset_statistics", &reset_statistics, "Begin at 0, in a forked child.")
         .def("__repr__",
              [](const client_options& self) { return "Options('" + self.server.redacted() + "')"; });
+    m.def("count_refusals", &engine::count_refusals,
+          "Return how many calls `protect_server` has refused so far.");
+    m.def("protect_server", &protect_server, "options"_a, "message"_a = "",
+          "Let no client of this process change the database of `options`; None: protect none.\n\n"
+          "Calls that begin a change, acquire a lock, refund, delete or unlock then raise\n"
+          "ConfigurationError with `message`, and send nothing. Calls that read or finish something work.");
 }
 
 }  // namespace redislock::bindings

@@ -72,12 +72,13 @@ result<client> client::open(std::string_view url, const client_settings& setting
     const auto scheme = key_scheme::make(settings.prefix);
     if (!server || !scheme) return server ? scheme.error() : server.error();
     server->library_version = REDISLOCK_VERSION;
+    server->checks_eviction = true;
     const bool is_in_memory = server->scheme == wire::scheme::memory;
     accounts::settings rules;
     rules.client =
         accounts::make_client_state(*scheme, settings.change_stream.value_or(server->change_stream),
                                     server->deployment == wire::deployment::cluster);
-    rules.history_limit = settings.history_limit.value_or(server->history_limit);
+    rules.history_limit = settings.history_limit ? settings.history_limit : server->history_limit;
     rules.idempotency_ttl = server->idempotency_ttl;
     if (auto checked = accounts::check_settings(rules); !checked) return checked.error();
     auto reactor = engine::reactor::make(

@@ -99,6 +99,7 @@ engine::task<result<versioned>> read_entity(engine::context& ctx, const key_spac
 }
 
 engine::task<result<write_result>> write_entity(engine::context& ctx, const entity_write& write) {
+    ctx.declare(write.deletes ? engine::intent::remove : engine::intent::begin);
     auto written = co_await send_write(ctx, write);
     if (written && written->applied && !write.deletes) written->latest.etag = write.token;
     if (auto unknown = check_doubt(ctx, written)) co_return std::move(*unknown);

@@ -122,6 +122,7 @@ engine::task<result<bool>> store_once(engine::context& ctx, const once_store& st
 }
 
 engine::task<result<bool>> forget_once(engine::context& ctx, const key_space& space, const std::string& key) {
+    ctx.declare(engine::intent::remove);
     const std::string record = space.key_of(record_of(key));
     auto reply = co_await ctx.execute(engine::resend::harmless, "DEL", record);
     if (!reply) co_return std::move(reply.error());

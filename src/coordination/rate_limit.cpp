@@ -73,6 +73,7 @@ result<rate> rate::make(std::int64_t count, nanos per, std::int64_t burst) {
 }
 
 engine::task<result<rate_result>> check_rate(engine::context& ctx, const rate_request& call) {
+    if (!call.read_only) ctx.declare(engine::intent::begin);
     const std::array<std::string, 1> keys{call.space.key_of(state_key(call.key))};
     const auto& limit = call.limit;
     const auto policy = call.read_only ? engine::resend::read : engine::resend::harmless;
@@ -104,6 +105,7 @@ engine::task<result<rate_result>> acquire_rate(engine::context& ctx, const rate_
 }
 
 engine::task<result<done>> reset_rate(engine::context& ctx, const key_space& space, const std::string& key) {
+    ctx.declare(engine::intent::remove);
     const std::string state = space.key_of(state_key(key));
     auto reply = co_await ctx.execute(engine::resend::harmless, "DEL", state);
     if (!reply) co_return std::move(reply.error());

@@ -411,6 +411,7 @@ result<acquire_result> acquisition::finish() {
         undo_.arm(ctx_.make_request());
         return std::move(service.error());
     }
+    if (renewing && ctx_.inbox != nullptr) lock->acquired_by = ctx_.inbox->weak_from_this();
     const nanos renew_until = options_.max_hold == never ? never : ctx_.loop().now() + options_.max_hold;
     (*service)->leases().add(lock, renewing, renew_until);
     return acquire_result{std::move(lock), {}};
@@ -421,6 +422,7 @@ result<acquire_result> acquisition::finish() {
 engine::task<result<acquire_result>> acquire(engine::context& ctx, lock_service_handle& service,
                                              const std::shared_ptr<const target>& target,
                                              const acquire_options& options, const std::string& token) {
+    ctx.declare(engine::intent::begin);
     acquisition attempt(ctx, service, target, options, token);
     auto ended = co_await attempt.run();
     co_return ended;

@@ -85,6 +85,27 @@ void held_lock::watch(const std::shared_ptr<engine::async_queue>& queue) {
     if (state_.load(std::memory_order_acquire) != state::held) queue->post("ended");
 }
 
+std::string held_lock::renewal_failure() {
+    if (generation_ != generation()) return {};  // in a forked child, the mutex may stay locked for ever
+    const std::scoped_lock lock(mutex_);
+    return renewal_failure_;
+}
+
+void held_lock::set_renewal_failure(std::string reason) {
+    const std::scoped_lock lock(mutex_);
+    renewal_failure_ = std::move(reason);
+}
+
+void held_lock::set_warning(std::string text) {
+    const std::scoped_lock lock(mutex_);
+    warning_ = std::move(text);
+}
+
+std::string held_lock::take_warning() {
+    const std::scoped_lock lock(mutex_);
+    return std::exchange(warning_, {});
+}
+
 // ---- notification of owners that have lost a lock
 
 namespace {

@@ -197,12 +197,40 @@ bool lease_registry::handle_reply(renew_request& request, std::size_t index) {
         records_.erase(found);
         return lost;
     }
-    const nanos retry = now + std::max(lock->lease() / 10, min_retry_delay);
+    const nanos retry =
+        request.first_failed_at().value_or(now) + std::max(lock->lease() / 10, min_retry_delay);
     schedule(record, granted ? next_renewal(*lock) : std::min(retry, lock->deadline()));
     return false;
 }
 
+// Stores why the first attempt has failed, for the error of a lost lock, and warns once of a series of
+// failures.
+void lease_registry::note_outcome(renew_request& request) {
+    const bool has_failed = !request.outcome();
+    if (has_failed && (request.first_failed_at() || is_cross_slot(request.outcome()))) return;
+    const std::string reason = has_failed ? request.outcome().error().message : "";
+    for (const auto& lock : request.locks()) lock->set_renewal_failure(reason);
+    if (request.first_failed_at()) return;
+    const auto& first = request.locks().front();
+    if (first->released() || std::exchange(has_warned_, has_failed) || !has_failed) return;
+    first->set_warning("a renewal of the lock " + first->target.words() + " has failed: " + reason);
+    push_loss(first);
+}
+
+// The records keep waiting for a reply.
+void lease_registry::renew_through_clients(const renew_request& failed) {
+    std::map<const engine::inbox*, std::vector<std::shared_ptr<held_lock>>> by_reactor;
+    for (const auto& lock : failed.locks()) by_reactor[lock->acquired_by.lock().get()].push_back(lock);
+    for (auto& [inbox, locks] : by_reactor)
+        reactor_.submit(std::make_shared<renew_request>(std::move(locks), reactor_.loop().now()));
+}
+
 void lease_registry::on_replies(renew_request& request) {
+    note_outcome(request);
+    if (request.needs_second_attempt()) {
+        renew_through_clients(request);
+        return;
+    }
     if (is_cross_slot(request.outcome()))
         renewals_per_call_ = 1;  // `handle_reply` schedules the next attempt
     for (std::size_t index = 0; index < request.locks().size(); ++index) {

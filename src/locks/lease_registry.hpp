@@ -1,4 +1,8 @@
 // The leases of this process's locks on one server: renews them and notices losses.
+//
+// Renewals use the connection of the lock service. But the server may refuse new connections, for example
+// because a password has changed. So a renewal that gets no answer there is sent through the connection of
+// the client that has acquired the lock.
 #pragma once
 
 #include <cstddef>
@@ -69,11 +73,14 @@ private:
     static bool end_request(lease_record& record);
     /// Handles the reply for one lock. True if the lock is lost.
     bool handle_reply(renew_request& request, std::size_t index);
+    void note_outcome(renew_request& request);
+    void renew_through_clients(const renew_request& failed);
     void arm_timer();
     void wake_thread() { reactor_.loop().poller().wake_handle()->wake(); }
 
     engine::reactor& reactor_;
     std::size_t renewals_per_call_ = 1000;  // 1 after a cluster refused a call for locks in several slots
+    bool has_warned_ = false;  // of a failed renewal, since the last one that needed no second attempt
 
     std::mutex mutex_;  // guards all members below
     std::unordered_map<const held_lock*, lease_record> records_;

@@ -16,11 +16,12 @@ constexpr nanos min_release_timeout = 2 * second;
 constexpr nanos reconnect_pause = 500 * millisecond;
 
 // The timeout of a request for the leases of these locks. It expires before any of the current leases ends,
-// so that a loss is noticed in time.
-nanos timeout_of(const std::vector<std::shared_ptr<held_lock>>& locks) {
+// so that a loss is noticed in time. It takes only one of `shares` equal parts of the remaining time.
+nanos timeout_of(const std::vector<std::shared_ptr<held_lock>>& locks, int shares) {
     nanos least = max_lease_timeout;
     const nanos now = monotonic_now();
-    for (const auto& lock : locks) least = std::min({least, lock->deadline() - now, lock->lease() / 3});
+    for (const auto& lock : locks)
+        least = std::min({least, (lock->deadline() - now) / shares, lock->lease() / 3});
     return std::max(least, millisecond);
 }
 
@@ -49,8 +50,18 @@ engine::task<result<std::vector<wire::reply>>> refresh_request::body(engine::con
 }
 
 renew_request::renew_request(std::vector<std::shared_ptr<held_lock>> locks)
-    : operation_of(timeout_of(locks)), locks_(std::move(locks)) {
+    : operation_of(timeout_of(locks, 1)), locks_(std::move(locks)) {
     acks = locks_.front()->acks;  // the same for all
+}
+
+// The client's event loop may be blocked, so this leaves time for the service's next attempt.
+renew_request::renew_request(std::vector<std::shared_ptr<held_lock>> locks, nanos failed_at)
+    : operation_of(timeout_of(locks, 2)), locks_(std::move(locks)), first_failed_at_(failed_at) {
+    acks = locks_.front()->acks;
+}
+
+bool renew_request::needs_second_attempt() {
+    return !first_failed_at_ && !was_answered_ && !outcome() && !is_cross_slot(outcome());
 }
 
 std::optional<bool> renew_request::granted(std::size_t index) {
@@ -68,6 +79,14 @@ void renew_request::prepare(nanos sent_at) {
     }
 }
 
+engine::task<result<wire::reply>> renew_request::send(engine::context& ctx, engine::request_ptr request) {
+    if (first_failed_at_)
+        co_return co_await engine::execute_through(ctx, locks_.front()->acquired_by, request->batch);
+    auto reply = co_await ctx.execute(request);
+    was_answered_ = !request->replies.empty();
+    co_return reply;
+}
+
 engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx) {
     prepare(ctx.loop().now());
     std::vector<std::string_view> keys;
@@ -83,10 +102,9 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
     auto request = ctx.make_request();
     request->batch.policy = engine::resend::idempotent;
     request->batch.evalsha(scripts::renew, keys, arguments);
-    auto replies = co_await ctx.send(std::move(request));
-    if (!replies) co_return std::move(replies.error());
-    const auto& reply = (*replies)[0];
-    if (reply.is_failure()) co_return wire::to_error(reply);
+    auto answer = co_await send(ctx, std::move(request));
+    if (!answer) co_return std::move(answer.error());
+    const wire::reply& reply = *answer;
     if (reply.type != wire::reply::kind::array || reply.items.size() * 2 != keys.size()) {
         co_return error{errc::server_refused, reply.text};
     }

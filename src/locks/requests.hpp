@@ -33,8 +33,16 @@ private:
 /// Requests new leases (renew.lua). The deadlines count from the time of sending.
 class renew_request final : public engine::operation_of<std::vector<bool>> {
 public:
+    /// Uses the connection of the lock service.
     explicit renew_request(std::vector<std::shared_ptr<held_lock>> locks);
+    /// The second attempt, after that connection has failed at `failed_at`. Uses the connection of the
+    /// reactor that has acquired all these locks.
+    renew_request(std::vector<std::shared_ptr<held_lock>> locks, nanos failed_at);
 
+    /// When the first attempt has failed; empty if this is the first one.
+    std::optional<nanos> first_failed_at() const noexcept { return first_failed_at_; }
+    /// Whether this is a first attempt that the server has not answered.
+    bool needs_second_attempt();
     const std::vector<std::shared_ptr<held_lock>>& locks() const noexcept { return locks_; }
     /// Whether the lock at `index` is still held and got its lease. Empty if there was no valid reply.
     std::optional<bool> granted(std::size_t index);
@@ -51,12 +59,15 @@ private:
     };
 
     engine::task<result<std::vector<bool>>> body(engine::context& ctx) override;
+    engine::task<result<wire::reply>> send(engine::context& ctx, engine::request_ptr request);
     /// Call this before sending. Stores the duration to request for each lock.
     void prepare(nanos sent_at);
 
     std::vector<std::shared_ptr<held_lock>> locks_;
     std::vector<lease_change> leases_;
     nanos sent_at_ = 0;
+    std::optional<nanos> first_failed_at_;
+    bool was_answered_ = false;
 };
 
 /// How long operations without a waiting caller may take.

@@ -128,6 +128,8 @@ std::string account_keys::delivery(std::string_view id) const { return join(stem
 
 std::string account_keys::reservations() const { return join(stem, ":reservations"); }
 
+std::string account_keys::mark() const { return join(stem, ":load-test"); }
+
 std::string side_key_prefix(std::string_view name) {
     // Two forms, because "x" and "{x}" must not share a side key.
     if (has_hash_tag(name)) return join(name, ":redislock:t:");
@@ -249,7 +251,7 @@ result<account_keys> key_scheme::place(std::string_view name, const key_template
     }
     auto found = pattern.apply(name);
     if (!found) return std::move(found.error());
-    return account_keys{std::move(found->key), std::move(found->stem), std::string(name), {}};
+    return account_keys{std::move(found->key), std::move(found->stem), std::string(name), {}, true};
 }
 
 result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view kind,
@@ -269,6 +271,7 @@ result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view
     else keys->stem.append(":limit:").append(per).append(":").append(encode_name(buyer, ":"));
     if (!period.empty()) keys->stem.append(":").append(period);
     keys->balance = keys->stem;
+    keys->has_pattern = false;
     return keys;
 }
 

@@ -29,6 +29,7 @@ struct account_keys {
     std::string stem;  ///< the names of the other keys begin like this
     std::string name;  ///< of a buyer's limit: that of the stock
     std::string kind;
+    bool has_pattern = false;  ///< `balance_key` or `stock_key` names the balance, so it may be any key
 
     bool is_stock() const noexcept { return kind == stock_kind; }
     bool is_quota() const noexcept { return !kind.empty() && !is_stock(); }
@@ -40,6 +41,7 @@ struct account_keys {
     std::string record(std::string_view id) const;
     std::string delivery(std::string_view id) const;  ///< the record of `add` of a stock
     std::string reservations() const;  ///< open reservations, sorted by the time (ms) at which they expire
+    std::string mark() const;  ///< exists if a load test has created the account, and may overwrite it
 };
 
 /// Quotes the special characters of a pattern for SCAN.

@@ -53,7 +53,8 @@ result<done> set_db(options& settings, std::string_view /*name*/, std::string_vi
 }
 
 result<done> set_history_limit(options& settings, std::string_view /*name*/, std::string_view text) {
-    return set_integer(settings.history_limit, text, allowed::history_limit.min, allowed::history_limit.max,
+    return set_integer(settings.history_limit.emplace(), text, allowed::history_limit.min,
+                       allowed::history_limit.max,
                        "history_limit must be a number of entries from 0 to 1000000, e.g. 1000");
 }
 
@@ -189,6 +190,7 @@ constexpr auto known_options = std::to_array<known_option>({
     {"client_name", set_client_name},
     {"max_connections", set_max_connections},
     {"fail_fast", set_flag<&options::fail_fast>},
+    {"allow_eviction", set_flag<&options::allow_eviction>},
     {"acks", set_acks},
     {"acks_timeout", set_duration<&options::acks_timeout>},
     {"change_stream", set_flag<&options::change_stream>},
@@ -260,6 +262,7 @@ options options::destination() const {
     found.connect_timeout = defaults.connect_timeout;
     found.max_connections = defaults.max_connections;
     found.fail_fast = defaults.fail_fast;
+    found.allow_eviction = defaults.allow_eviction;
     found.acks = defaults.acks;
     found.acks_timeout = defaults.acks_timeout;
     found.change_stream = defaults.change_stream;
@@ -272,7 +275,7 @@ options options::for_sentinel(const server_address& address) const {
     options sentinel = for_server(address);
     sentinel.is_sentinel = true;
     sentinel.db = 0;
-    sentinel.warns_of_eviction = false;
+    sentinel.checks_eviction = false;
     sentinel.username.clear();
     sentinel.password.clear();
     sentinel.credentials.reset();

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -62,7 +63,8 @@ struct options {
     std::shared_ptr<wire::credentials> credentials;  ///< instead of user name and password; null if constant
     std::string client_name;
     std::string library_version;         ///< of redislock, shown in CLIENT LIST; empty: do not send it
-    bool warns_of_eviction = false;      ///< only useful if someone reads the loop's log
+    bool checks_eviction = false;        ///< see `engine::eviction_check`
+    bool allow_eviction = false;         ///< then the check only logs a warning
     nanos timeout = 5 * second;          ///< total, per operation
     nanos connect_timeout = 0;           ///< per connection attempt; 0: same as timeout
     std::uint32_t max_connections = 64;  ///< exclusive connections, for WATCH
@@ -74,7 +76,7 @@ struct options {
 
     // The defaults for the accounts of this client.
     bool change_stream = false;
-    std::uint32_t history_limit = defaults::history_limit;
+    std::optional<std::uint32_t> history_limit;
     nanos idempotency_ttl = defaults::idempotency_ttl;
 
     nanos effective_connect_timeout() const noexcept {

@@ -32,11 +32,11 @@ import asyncio, sys
 import redislock, redislock.asyncio
 
 async def use_with_asyncio(url):
-    async with redislock.asyncio.Client(url) as client:
+    async with redislock.asyncio.Client(url, allow_eviction=True) as client:
         assert await client.withdraw("ann", 1)
 
 for url in sys.argv[1:]:
-    with redislock.Client(url) as client, client.lock("order"):
+    with redislock.Client(url, allow_eviction=True) as client, client.lock("order"):
         assert client.init("ann", 10)
         assert client.withdraw_watch("ann", 1)
     asyncio.run(use_with_asyncio(url))

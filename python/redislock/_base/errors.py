@@ -30,7 +30,7 @@ class Error(Exception):
 
 
 class ConfigurationError(Error, ValueError):
-    """A URL, an option or an environment variable is invalid. Nothing was sent."""
+    """A setting of the client or the server is invalid, or unsafe for this call. Nothing was changed."""
 
 
 class ConnectionError(Error, builtins.ConnectionError):  # noqa: A001  # caught as redislock.ConnectionError

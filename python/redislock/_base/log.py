@@ -42,6 +42,11 @@ def show_names(lock: HeldLock) -> str:
     return ", ".join(repr(name.decode(errors="backslashreplace")) for name in lock.names)
 
 
+def cause_of_loss(lock: HeldLock) -> str:
+    """Return the text to append to a message about a lost lock. It is empty unless a renewal has failed."""
+    return f"; its last renewal has failed: {reason}" if (reason := lock.renewal_failure) else ""
+
+
 def log_loss(lock: HeldLock) -> None:
     """Log that a lock was lost, unless that was done before."""
     if lock.claim_log():

@@ -63,6 +63,9 @@ class ClientOptions(TypedDict, total=False):
     """If the last attempt to connect to its server has failed, a call that has sent nothing raises
     `ConnectionError` at once. Calls that finish something, such as `confirm` and the release of a lock that
     you hold, still wait until their timeout. Default: False."""
+    allow_eviction: bool | None
+    """Begin changes and acquire locks even if the server evicts keys when it is full. A repeated payment can
+    then be charged twice, and a lock can have two holders. Default: False."""
 
     acks: int | None
     """Number of replicas that must acknowledge each change. With fewer, the call raises `NotReplicatedError`.
@@ -81,7 +84,8 @@ class ClientOptions(TypedDict, total=False):
     ``{stock:product:123}:stock:``. No key may match both this and `balance_key`. Default: keys like
     ``redislock:{ticket}:stock``."""
     history_limit: int | None
-    """Entries to keep in the history of an account. Default: from the URL, else 100."""
+    """Entries to keep in the history of an account. Default: from the URL, else 100, but a history with more
+    than 110 entries keeps its length."""
     idempotency_ttl: Seconds | None
     """How long the outcome of a request with an idempotency key is stored. In the URL, it is a whole number
     of seconds, as in ``?idempotency_ttl=604800``. Default: from the URL, else a day."""
@@ -181,6 +185,7 @@ CONNECTION_OPTIONS: dict[str, tuple[type, ...]] = {
     "client_name": (str,),
     "max_connections": (int,),
     "fail_fast": (bool,),
+    "allow_eviction": (bool,),
     "acks": (int,),
     "acks_timeout": (int, float, timedelta),
     **TLS_OPTIONS,

@@ -321,9 +321,10 @@ def refund(
         redislock refund tee web-1043 --stock --idempotency-key return-3
     """
     budget = client.stock(name) if stock else name
-    found = client.outcome(budget, request_id)
-    if found is not None and (refusal := _refuse_other_keys(client, found, request_id)):
-        return refusal
+    try:
+        found = client.outcome(budget, request_id)
+    except redislock.ConfigurationError as error:  # other key patterns than the application's
+        return Output({"status": "missing"}, "", str(error))
     part = amount if amount is None or _has_receiver(found) else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
     back = [
@@ -349,25 +350,6 @@ def refund(
         if result.refused_by
         else f"{request_id} of {budget} {state}",
     )
-
-
-def _refuse_other_keys(client: redislock.Client, found: redislock.Result, request_id: str) -> Output | None:
-    """Return a refusal if the client has the wrong keys for an account or a stock of the request.
-
-    `Client.refund` would treat it as deleted, and count its amount as refunded. The stored result shows the
-    difference, because it outlasts a deletion. In a tuple, only the last member has a stored result, and
-    `balances` names only this member.
-    """
-    for budget in found.balances:
-        kind = budget.kind if isinstance(budget, redislock.BudgetName) else "account"
-        pattern_option = {"account": "--balance-key", "stock": "--stock-key"}.get(kind)
-        if pattern_option and client.outcome(budget, request_id) is None:
-            error = (
-                f"nothing was refunded: {request_id} also involves {budget}, but is not stored under the "
-                f"keys of {budget}. Pass the same {pattern_option} and --prefix as the application uses"
-            )
-            return Output({"status": "missing", "refused_by": str(budget)}, "", error)
-    return None
 
 
 def _has_receiver(found: redislock.Result | None) -> bool:

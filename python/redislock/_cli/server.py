@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -18,6 +19,7 @@ from redislock._cli._common import (
     invalid,
     make_console,
     number,
+    open_client,
     option,
     print_json,
     with_client,
@@ -164,8 +166,9 @@ def _report_ends(servers: dict[str, TemporaryServer]) -> None:
     raise typer.Exit(FAULT)
 
 
+# `health` warns of eviction, so its trials must work on such a server.
 @app.command()
-@with_client
+@functools.partial(with_client, make_client=functools.partial(open_client, allow_eviction=True))
 def health(
     client: redislock.Client,
     features: Annotated[

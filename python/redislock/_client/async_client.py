@@ -172,7 +172,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         """Set the balance of an account, clear its history, and discard its reservations.
 
         This is for tests, and for rebuilding balances. To open an account, use `create`, which has the same
-        arguments and results.
+        arguments and results. Like `delete`, it raises `CorruptBalanceError` for a key of `balance_key` or
+        `stock_key` that is no string, because that belongs to another program.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat

@@ -192,7 +192,7 @@ class Once(BaseOnce[T]):
             turn._has_new_result = False
             if not stored:
                 self._abandon_refused_turn(turn, lock)
-            self._check_stored(stored)
+            self._check_stored(stored, lock)
         except Error as error:
             if turn._has_new_result and self._client._waiter._closed:
                 self._abandon(turn)

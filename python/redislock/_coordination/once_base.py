@@ -19,7 +19,7 @@ from redislock._base.errors import (
 )
 from redislock._base.fork import notice_fork
 from redislock._base.import_lock import import_lock
-from redislock._base.log import logger
+from redislock._base.log import cause_of_loss, logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._base.text import uuid_as_text
 from redislock._locks.blocks import Block, find_block
@@ -345,10 +345,10 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         error.result = turn.result
         return error
 
-    def _check_stored(self, stored: bool) -> None:
+    def _check_stored(self, stored: bool, lock: _core.HeldLock) -> None:
         if not stored:
             raise LockLostError(
                 f"once {self._key!r}: the lock was lost while the work was running here, so this result "
-                "was not stored; another caller may run the work, too",
+                f"was not stored; another caller may run the work, too{cause_of_loss(lock)}",
                 self._name(),
             )

@@ -270,6 +270,7 @@ class LockFactory(ClientParts):
                 call `locks` to see who holds the lock now, and pass `holder`.
         """
         key = to_key(name, self._encoding)
+        self._options.check_protection()  # before the holders are read
         deadline = deadline_of(None, self._options.timeout)
         if holder is not None:
             holders = [holder]

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from redislock._base.durations import to_seconds
 from redislock._base.errors import ClosedError, Error, LockError, LockLostError
 from redislock._base.guard import guarded
+from redislock._base.log import cause_of_loss
 from redislock._base.pickling import NotPicklable
 from redislock._base.waiters import check_may_wait
 from redislock._locks.callbacks import (
@@ -208,7 +209,9 @@ class HeldLock(NotPicklable):
             raise self._target.error(LockError, "The lock is not held")
         if self._native.lost:
             raise self._target.error(
-                LockLostError, "The lock was lost: its lease ended, or the server refused to renew it"
+                LockLostError,
+                "The lock was lost: its lease ended, or the server refused to renew it"
+                + cause_of_loss(self._native),
             )
 
     def extend(self, lease: Seconds) -> None:

@@ -10,7 +10,7 @@ from uuid import UUID
 from redislock import _core
 from redislock._base.durations import to_seconds
 from redislock._base.errors import DeadlockError, LockError, LockLostError
-from redislock._base.log import log_loss, logger
+from redislock._base.log import cause_of_loss, log_loss, logger
 from redislock._base.waiters import check_may_wait, check_replicas
 
 if TYPE_CHECKING:
@@ -186,7 +186,9 @@ class Target:
     def not_owned(self, verb: str, native: _core.HeldLock) -> LockError:
         """Log that a lock was lost, and return the error for using it: another owner may hold it now."""
         log_loss(native)
-        return self.error(LockLostError, f"Cannot {verb} a lock that's no longer owned")
+        return self.error(
+            LockLostError, f"Cannot {verb} a lock that's no longer owned{cause_of_loss(native)}"
+        )
 
     def own_lock_error(self, name: Name, token: bytes, *, stops_loop: bool) -> DeadlockError:
         """Return the error for waiting for `name`, which the caller holds itself. `token` is its new one."""

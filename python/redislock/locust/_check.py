@@ -5,7 +5,9 @@ Only one process does this: the master, or the only process if there is no maste
 
 from __future__ import annotations
 
+import contextlib
 import inspect
+import itertools
 import logging
 from collections.abc import Mapping
 from functools import partial
@@ -17,12 +19,13 @@ from gevent.util import wrap_errors
 
 import redislock
 from redislock import Client, CorruptBalanceError, WrongTypeError
-from redislock._base.text import enum_value
+from redislock._base.text import enum_value, printable
 from redislock.load._consistency import AccountRecord, Consistency, check_account, combine
+from redislock.locust import _marks
 from redislock.locust._workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
     from locust.env import Environment
@@ -148,12 +151,13 @@ class Accounts:
         self._locations: set[Location] = set()
         if declared:
             self.note_location()
-        for user_class, accounts in declared:
-            balances = {str(enum_value(user)): balance for user, balance in accounts.items()}
-            new = [user for user in balances if user not in self]
+        plan = _without_repetitions(declared)
+        for user_class, balances in plan:
+            self._refuse_real_accounts(user_class, balances)
+        for user_class, balances in plan:
             with user_class._connect(environment) as client:
-                totals = _map_in_pool(partial(self._create, client), new, map(balances.get, new))
-            self._starts.update(zip(new, totals, strict=True))
+                totals = _map_in_pool(partial(self._create, client), balances, balances.values())
+            self._starts.update(zip(balances, totals, strict=True))
 
     def __bool__(self) -> bool:
         return bool(self._starts)
@@ -165,16 +169,38 @@ class Accounts:
         """Remember the present server and prefix. The web UI can change them during a run."""
         self._locations.update(each._location(self._environment) for each in self._classes)
 
+    def _refuse_real_accounts(
+        self, user_class: type[CheckedUser], balances: Mapping[str, int | None]
+    ) -> None:
+        """Raise ConsistencyError if the run would overwrite an account that no load test has created."""
+        users = [
+            user
+            for user, balance in balances.items()
+            if balance is not None and _marks.needs_mark(self._environment, user)
+        ]
+        with user_class._connect(self._environment) as client:
+            if not isinstance(client, Client):  # a web service has no marks
+                return
+            unmarked = _map_in_pool(partial(self._is_unmarked, client), users)
+        if real := list(itertools.compress(users, unmarked)):
+            others = f" (and {len(real) - 1:,} more)" if len(real) > 1 else ""
+            raise ConsistencyError(
+                f"the account {printable(real[0])}{others} exists, and no load test has created it, so "
+                f"nothing was changed; use another name or prefix, or pass {_marks.FLAG}"
+            )
+
+    def _is_unmarked(self, client: Client, user: str) -> bool:
+        with _creating(user):
+            return _marks.is_unmarked(client, user)
+
     def _create(self, client: Balances, user: str, balance: int | None) -> int:
         """Return the total of the new account."""
-        try:
+        with _creating(user):
             if balance is None:
                 client.create(user, DEFAULT_BALANCE)
             else:
                 client.init(user, balance)
             return _read_total(client, user) or 0
-        except redislock.Error as error:
-            raise ConsistencyError(f"could not create the account {user}: {error}") from None
 
     def check(self, records: Records) -> Consistency:
         """Compare the balances with the records. Raise ConsistencyError if this is not possible."""
@@ -214,6 +240,27 @@ class Accounts:
             unknown_count=change.unknown,
             floor=min(floor, start),  # a debt may be older than the run
         )
+
+
+@contextlib.contextmanager
+def _creating(user: str) -> Iterator[None]:
+    """Raise ConsistencyError if a call in the block fails."""
+    try:
+        yield
+    except redislock.Error as error:
+        raise ConsistencyError(f"could not create the account {printable(user)}: {error}") from None
+
+
+def _without_repetitions(
+    declared: Iterable[tuple[type[CheckedUser], Mapping[str, int | None]]],
+) -> list[tuple[type[CheckedUser], dict[str, int | None]]]:
+    """Leave each account to the first class that declares it."""
+    plan, seen = [], set[str]()
+    for user_class, accounts in declared:
+        balances = {str(enum_value(user)): balance for user, balance in accounts.items()}
+        plan.append((user_class, {user: balance for user, balance in balances.items() if user not in seen}))
+        seen.update(balances)
+    return plan
 
 
 def _load_accounts(user_class: type[CheckedUser], environment: Environment) -> Mapping[str, int | None]:

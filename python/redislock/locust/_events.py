@@ -12,7 +12,7 @@ import locust
 import locust.stats
 from locust.runners import MasterRunner, WorkerRunner
 
-from redislock.locust import _web
+from redislock.locust import _marks, _web
 from redislock.locust._check import checked_classes
 from redislock.locust._distributed import ARGUMENT, MasterRun, WorkerRun, report_refusal
 from redislock.locust._hosts import PASSWORD_IN_HOST, has_password
@@ -54,6 +54,7 @@ def _keep_two_digits(default: Callable[[float], int], milliseconds: float) -> An
 def _add_arguments(parser: LocustArgumentParser, **_: object) -> None:
     parser.set_defaults(stop_timeout=_STOP_TIMEOUT)
     parser.add_argument("--redislock-run", dest=ARGUMENT, include_in_web_ui=False, help=argparse.SUPPRESS)
+    _marks.add_flag(parser)
 
 
 def run_of(environment: Environment) -> Run:

@@ -15,6 +15,7 @@ from redislock._client import default
 from redislock.locust._check import CheckedUser, Location, checked_classes, different_locations
 from redislock.locust._events import guard_user, run_of, runs
 from redislock.locust._hosts import check_redis_host, without_credentials
+from redislock.locust._marks import mark_new_accounts
 from redislock.locust._measured import MeasuredClient
 from redislock.locust._meter import Meter
 from redislock.locust._workload import Workload, client_options
@@ -84,7 +85,9 @@ class RedisLockUser(locust.User, CheckedUser):
 
         They are created once for all processes. The changes of all user classes count, so all of them must
         have the same server and prefix. Other programs must not change the accounts during the run. If the
-        balance is None, an existing account keeps its balance, and a new one gets 1,000,000,000.
+        balance is None, an existing account keeps its balance, and a new one gets 1,000,000,000. With a
+        number, the run fails before any change if the account exists and no load test has created it,
+        unless you pass ``--overwrite-accounts``.
 
         The master, or the only process, calls this method at the start of each run, after the listeners of
         ``init`` and ``test_start``. So read a file into a list: a `csv.reader` would be empty in the second
@@ -106,7 +109,7 @@ class RedisLockUser(locust.User, CheckedUser):
         host = environment.host if environment is not None and environment.host else cls.host
         check_redis_host(host)
         options = {"max_connections": 1000, **client_options(environment), **cls.client_options, **more}
-        return redislock.Client(host or None, **options)
+        return mark_new_accounts(redislock.Client(host or None, **options))
 
     @classmethod
     def _connect(cls, environment: Environment) -> redislock.Client:

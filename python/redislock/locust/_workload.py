@@ -15,6 +15,7 @@ from redislock import ConfigurationError
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE, MAX_RETRIES
 from redislock._base.options import VARIABLES, read_default
 from redislock._base.strategies import ON_REDIS
+from redislock._base.text import find_stray_character
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -145,6 +146,8 @@ class Workload:
         RETRIES.integer(environment, form)
         if set("{}") & set(KEY_PREFIX.text(environment, form)):
             raise ConfigurationError(f"{KEY_PREFIX.shown} must not contain braces")
+        if stray := find_stray_character(KEY_PREFIX.text(environment, form)):
+            raise ConfigurationError(f"{KEY_PREFIX.shown} {stray}")
         return cls(
             user=USER_ID.text(environment, form) or default_user,
             amount=WITHDRAW_AMOUNT.integer(environment, form) or cls.amount,

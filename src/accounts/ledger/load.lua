@@ -2,13 +2,15 @@
 --
 -- ARGV  see `read_request`. Empty arguments at the end are omitted.
 -- KEYS  for each account: balance, history, reservations, and its record if the request has an id. Then a key that never
---       exists (see "Slot migration" in protocols.md). Then, if they are needed: the change stream, the lock. call.cpp
---       writes both lists.
+--       exists (see "Slot migration" in protocols.md). Then, if they are needed: the change stream, the lock, the mark.
+--       call.cpp writes both lists.
 --
 -- Each script describes its own options. These apply to all:
 --   stream     append an entry to the change stream
 --   backlog    the request is refused if the change stream has this many entries
---   replaces   for `init` and `delete`: the old balance is not read, only whether the account `existed`
+--   replaces   for `init` and `delete`: what the balance's key may contain, 'anything' or any 'string'. The old balance is not
+--              read, only whether the account `existed`
+--   mark       with `replaces`: which accounts get the mark of a load test, 'new' ones or 'none'
 --   buyer      the `user` of a method of `Stock`, percent-encoded, or empty; a repetition must have the same one
 
 local MAX_BALANCE = 2^53 - 1  -- Lua's numbers are exact up to here
@@ -86,7 +88,7 @@ local function read_request()
     names = names, budgets = {}, accounts = {},
     amounts = amounts,  -- one for each budget; in a record, they are called `requested`
     floors = floors,    -- one for each account
-    history_limit = tonumber(history_limit),
+    history_limit = tonumber(history_limit),  -- nil: the default
     id = id ~= '' and id,  -- the idempotency key or request id
     ttl = ttl,             -- of the record, in ms
     memo = memo ~= '' and memo,  -- percent-encoded
@@ -100,6 +102,7 @@ local function read_request()
   request.buyer = request.options.buyer ~= '' and request.options.buyer
   read_budgets(request)
   local last = #KEYS
+  if request.options.mark then request.mark_key, last = KEYS[last], last - 1 end
   if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
   if request.options.stream then request.stream_key = KEYS[last] end
   return request
@@ -133,11 +136,18 @@ local function load_record(request)
   end
 end
 
-local function load_balance(account)
+-- Returns false if the key does not exist. Stops if it is no string.
+local function load_text(account)
   local text = redis.pcall('GET', account.balance_key)
+  if type(text) ~= 'table' then return text end
+  if string.find(text.err, '^WRONGTYPE') then stop_at_key('corrupt', account.balance_key) end
+  stop(text)
+end
+
+local function load_balance(account)
+  local text = load_text(account)
   if not text then return nil end
-  if type(text) == 'table' and not string.find(text.err, '^WRONGTYPE') then stop(text) end
-  local balance = type(text) == 'string' and (text == '0' or string.find(text, '^%-?[1-9]%d*$')) and tonumber(text)
+  local balance = (text == '0' or string.find(text, '^%-?[1-9]%d*$')) and tonumber(text)
   if not balance or math.abs(balance) > MAX_BALANCE then stop_at_key('corrupt', account.balance_key) end
   return balance
 end
@@ -182,7 +192,8 @@ end
 -- created by init.lua, like an account.
 local function load_balances(request)
   for _, account in ipairs(request.accounts) do
-    if request.options.replaces and not request.options.if_missing then  -- whatever the key contains
+    if request.options.replaces and not request.options.if_missing then
+      if request.options.replaces == 'string' then load_text(account) end  -- another type belongs to another program
       account.existed = call('EXISTS', account.balance_key) == 1
     elseif account.ends_at and (request.now < tonumber(account.begins_at) or request.now >= tonumber(account.ends_at)) then
       request.has_other_period = true

@@ -57,12 +57,23 @@ local function read_payments(request)
   end
 end
 
+-- Each budget of a request has its record. If one has neither this nor its reservation, the client has other key patterns than
+-- the one that made the request. A deleted account keeps its records. Returns the refusal, or nil.
+local function refuse_other_keys(request)
+  for _, budget in ipairs(request.budgets) do
+    local account = budget.last
+    if not account.is_quota and not account.has_record and not account.reserved_until then
+      return {status = account.kind and 'other_stock_key' or 'other_balance_key', key = percent_encode(account.balance_key)}
+    end
+  end
+end
+
 -- Returns nil if the request has one record, and the client has sent the keys of its accounts. Otherwise returns the refusal.
 local function require_record(request)
   local record = request.record
   if not record then return {status = 'missing'} end
   if request.has_two_records then return {status = 'mismatch'} end
-  if record.budgets == request.names then return nil end
+  if record.budgets == request.names then return refuse_other_keys(request) end
   return {status = 'other_budgets', budgets = record.budgets, floors = record.floors}
 end
 

@@ -7,6 +7,7 @@
 -- The functions that decide never call Redis. They change the accounts, and set `request.new_record`.
 -- include ledger/apply_writes
 -- include ledger/fields
+-- include ledger/history
 -- include ledger/load
 -- include ledger/budgets
 -- include ledger/stream

@@ -24,12 +24,23 @@ local function save_expiry_of_history(request, account, is_empty)
   add_write(request, {'PEXPIREAT', account.history_key, account.expires_at})
 end
 
+-- The mark lets later load tests overwrite an account. So only a load test that creates the account sets it, and only the
+-- `init` of a load test keeps it.
+local function save_mark(request, account)
+  local key = request.mark_key
+  if request.options.mark == 'none' or not account.balance then return add_write(request, {'DEL', key}) end
+  if account.existed then return end
+  add_write(request, {'SET', key, '1'})
+  if account.expires_at then add_write(request, {'PEXPIREAT', key, account.expires_at}) end
+end
+
 -- For `init` and `delete`: replaces the account with its history and reservations. A full server refuses the SET of `init`.
 local function save_replacement(request, account)
   if account.balance then save_value(request, account) else add_write(request, {'DEL', account.balance_key}) end
   add_write(request, {'DEL', account.reservations_key})
   add_write(request, {'DEL', account.history_key})
   if account.expires_at and not account.is_quota then save_expiry_of_history(request, account, true) end
+  if request.mark_key then save_mark(request, account) end
 end
 
 -- For `expire`. The reservations remain until the last one has ended.
@@ -82,11 +93,11 @@ local function save_balance(request, account)
   if is_first_use_of_period then add_write(request, {'PEXPIREAT', key, account.ends_at}) end
 end
 
--- The history is trimmed only when it is a tenth too long, which saves most calls of LTRIM.
 local function save_history(request, account)
-  local key, limit = account.history_key, request.history_limit
+  local key = account.history_key
   add_write(request, {'LPUSH', key, history_entry(request, account.added, account.balance)})
-  if call('LLEN', key) + 1 > 1.1 * limit then add_write(request, {'LTRIM', key, '0', digits(limit - 1)}) end
+  local trim = trim_history(key, call('LLEN', key), request.history_limit)
+  if trim then add_write(request, trim) end
 end
 
 -- A full server checks only the first write of a script, and always allows ZREM. So a request that ends a reservation begins
@@ -106,7 +117,7 @@ local function save_account(request, account)
   if account.new_until then save_member(request, account) end
   if account.balance then save_balance(request, account) end
   if account.new_until then save_expiry_of_set(request, account) end
-  if account.balance and account.added ~= 0 and request.history_limit > 0 and not account.is_quota then
+  if account.balance and account.added ~= 0 and request.history_limit ~= 0 and not account.is_quota then
     save_history(request, account)
   end
 end

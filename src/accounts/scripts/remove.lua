@@ -1,5 +1,5 @@
--- Deletes accounts, or quotas in one period, with their histories and open reservations, whatever their types. The status
--- says whether the first one existed.
+-- Deletes accounts, or quotas in one period, with their histories and open reservations. The status says
+-- whether the first one existed.
 -- include ledger/run
 
 local function remove(request)

@@ -25,7 +25,8 @@ local function answer_repetition(request)
     request.is_replayed = true
     return record
   end
-  if record.state == 'reserved' and record.budgets ~= request.names then return require_record(request) end
+  local refusal = (record.state == 'reserved' or record.budgets == request.names) and require_record(request)
+  if refusal then return refusal end
   local is_in_use = is_charged(record.state) or is_open(request)
   -- An order keeps its amounts even after its end. Otherwise a late webhook for the old amounts would confirm the new ones.
   if record.requested ~= request.amounts and (is_in_use or request.has_stock) then return {status = 'mismatch'} end

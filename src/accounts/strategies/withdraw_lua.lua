@@ -4,9 +4,10 @@
 -- This script handles the usual case. In any other case, it changes nothing and replies 'ask_ledger'. The client then sends the
 -- request to the ledger, our general code for balances (../scripts/change.lua).
 --
--- The build replaces each of the next two lines with the function in that file.
+-- The build replaces each of the next three lines with the function in that file.
 -- include ledger/apply_writes
 -- include ledger/digits
+-- include ledger/history
 
 local balance_key = KEYS[1]
 local history_key = KEYS[2]       -- a list of the latest changes
@@ -19,7 +20,7 @@ local action = ARGV[1]                     -- 'lua' or 'deposit'; 'add' is a cor
 local account = ARGV[2]                    -- 'ann', or 'mug~stock' for the stock 'mug'
 local amount = ARGV[3]                     -- '-3' withdraws 3, and '3' deposits 3; the client allows up to 15 digits
 local floor = tonumber(ARGV[4])            -- the lowest balance that a withdrawal may leave, usually 0
-local history_limit = tonumber(ARGV[5])    -- 0: no history
+local history_limit = tonumber(ARGV[5])    -- 0: no history; nil: the default
 -- The other arguments are optional. The client omits them, or sends '' if another one follows.
 local id = ARGV[6] ~= '' and ARGV[6]       -- the idempotency key
 local result_ttl = ARGV[7]                 -- for how many milliseconds its result is stored
@@ -64,15 +65,14 @@ local writes = {{'INCRBY', balance_key, amount}}
 local seconds, microseconds = unpack(redis.call('TIME'))
 local now = seconds .. string.sub('00000' .. microseconds, -6, -4)  -- in milliseconds: appends 3 of the 6 decimal places
 
-if history_limit > 0 then  -- an entry is '-3 97 1732222222222 lua:MEMO ID'
+if history_limit ~= 0 then  -- an entry is '-3 97 1732222222222 lua:MEMO ID'
   local length = redis.pcall('LLEN', history_key)
   if type(length) ~= 'number' then return 'ask_ledger' end
   local entry = amount .. ' ' .. new_balance .. ' ' .. now .. ' ' .. action
   if memo then entry = entry .. ':' .. memo end
   if id then entry = entry .. ' ' .. id end
   writes[#writes + 1] = {'LPUSH', history_key, entry}
-  local is_too_long = length + 1 > 1.1 * history_limit  -- a tenth more is allowed, which saves most calls of LTRIM
-  if is_too_long then writes[#writes + 1] = {'LTRIM', history_key, '0', digits(history_limit - 1)} end
+  writes[#writes + 1] = trim_history(history_key, length, history_limit)  -- usually nil, which adds no write
 end
 
 if id then  -- the stored result, which a repetition gets

@@ -1,6 +1,7 @@
 // A deliberate race condition: read, compute, write. If two callers read the same balance, both write their
 // own result, and one update is lost. For comparison only.
 #include "accounts/codec.hpp"
+#include "accounts/history.hpp"
 #include "accounts/operations.hpp"
 #include "accounts/strategies/strategies.hpp"
 #include "wire/numbers.hpp"
@@ -13,13 +14,16 @@ struct snapshot {
     std::optional<amount> balance;
     std::int64_t time_ms = 0;
     bool has_reservations = false;
+    std::uint64_t history_length = 0;  // read only if the client was given no limit
 };
 
 engine::task<result<snapshot>> read(engine::context& ctx, const settings& settings, const change& change) {
+    ctx.declare(engine::intent::begin);
     // EXISTS comes first, as in `withdrawal::add_reads`.
     auto request = ctx.make_request(engine::resend::read, "EXISTS", change.keys.reservations());
     request->batch.commands.add("GET", change.keys.balance);
     request->batch.commands.add("TIME");
+    if (!settings.history_limit) request->batch.commands.add("LLEN", change.keys.history());
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
     auto balance = decode_balance((*replies)[1], change.keys);
@@ -32,17 +36,20 @@ engine::task<result<snapshot>> read(engine::context& ctx, const settings& settin
         balance = co_await accounts::balance(ctx, settings, change.keys);
         if (!balance) co_return std::move(balance.error());
     }
-    co_return snapshot{*balance, *time_ms, *has_reservations > 0};
+    const std::int64_t history_length = settings.history_limit ? 0 : (*replies)[3].integer;
+    co_return snapshot{*balance, *time_ms, *has_reservations > 0, static_cast<std::uint64_t>(history_length)};
 }
 
 // Overwrites changes that other callers have made since the read.
 outcome write(engine::context& ctx, const settings& settings, const change& change, history_entry entry,
-              bool has_reservations) {
+              const snapshot& read) {
     auto request = ctx.make_request(engine::resend::never, "SET", change.keys.balance, entry.balance);
     auto& out = request->batch.commands;
-    if (settings.history_limit > 0) {
+    if (settings.history_length() > 0) {
         out.add("LPUSH", change.keys.history(), encode_entry(entry));
-        out.add("LTRIM", change.keys.history(), 0, settings.history_limit - 1);
+        const std::int64_t at_limit = std::int64_t{settings.history_length()} - 1;
+        out.add("LTRIM", change.keys.history(), 0,
+                last_kept_entry(settings, read.history_length).value_or(at_limit));
     }
     if (const auto& stream =
             settings.client->stream) {  // only orders of a stock get here; see ledger/stream.lua
@@ -50,7 +57,7 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
         if (!entry.memo.empty()) memo = {"memo", entry.memo};
         std::vector<std::string_view> buyer;
         if (settings.has_buyer()) buyer = {"buyer", *settings.buyer};
-        const std::string known_balance = has_reservations ? "" : std::to_string(entry.balance);
+        const std::string known_balance = read.has_reservations ? "" : std::to_string(entry.balance);
         out.add("XADD", stream->key_for(change.keys.balance), "*", "strategy", entry.action, "id",
                 entry.idempotency_key, "at", entry.time_ms, memo, "user", change.keys.name, "amount",
                 entry.amount, "balance", known_balance, "kind", change.keys.kind, buyer);
@@ -71,7 +78,7 @@ outcome withdraw_naive(engine::context& ctx, const settings& settings, const cha
     if (balance < settings.floor + change.amount) co_return receipt{status::insufficient, balance};
     history_entry entry{-change.amount, balance - change.amount, snapshot->time_ms,
                         "naive",        change.idempotency_key,  settings.memo};
-    co_return co_await write(ctx, settings, change, std::move(entry), snapshot->has_reservations);
+    co_return co_await write(ctx, settings, change, std::move(entry), *snapshot);
 }
 
 outcome deposit_naive(engine::context& ctx, const settings& settings, const change& change) {
@@ -81,7 +88,7 @@ outcome deposit_naive(engine::context& ctx, const settings& settings, const chan
     const amount balance = *snapshot->balance;
     if (balance > max_balance - change.amount) co_return receipt{status::overflow, balance};
     history_entry entry{change.amount, balance + change.amount, snapshot->time_ms, "deposit_naive", {}, {}};
-    co_return co_await write(ctx, settings, change, std::move(entry), snapshot->has_reservations);
+    co_return co_await write(ctx, settings, change, std::move(entry), *snapshot);
 }
 
 }  // namespace redislock::accounts

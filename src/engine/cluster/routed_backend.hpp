@@ -46,6 +46,7 @@ public:
     std::uint32_t default_acks() const noexcept override { return common_.settings.acks; }
     nanos acks_timeout() const noexcept override { return common_.settings.acks_timeout; }
     std::string name() const override { return common_.settings.redacted(); }
+    const wire::options* settings() const noexcept override { return &common_.settings; }
 
     /// Only for a cluster, see `discovery::read_topology`.
     std::shared_ptr<const topology_reading> read_topology() { return discovery_.read_topology(); }

@@ -152,6 +152,25 @@ void connection::handle_reply(wire::reply& reply) {
     }
 }
 
+bool connection::take_first(std::deque<request_ptr>& queue, nanos now) {
+    const bool is_forbidden = endpoint_.eviction.forbids(*queue.front(), endpoint_.settings);
+    if (is_forbidden && is_reading_eviction(now)) return false;
+    request_ptr first = std::move(queue.front());
+    queue.pop_front();
+    if (is_forbidden) first->fail(endpoint_.eviction.refusal(endpoint_.settings));
+    else enqueue(std::move(first), now);
+    return true;
+}
+
+// Begins a reading if one is due.
+bool connection::is_reading_eviction(nanos now) {
+    if (eviction_reading_ && eviction_reading_->delivery.in_flight) return true;
+    eviction_reading_ = endpoint_.eviction.read_again(loop_);
+    if (!eviction_reading_) return false;
+    enqueue(eviction_reading_, now);
+    return true;
+}
+
 void connection::enqueue(request_ptr request, nanos now) {
     if (authentication_) authenticate_again();
     append(std::move(request), now);
@@ -332,6 +351,7 @@ void connection::fail(const error& reason) {
     if (state_ == state::ready) {
         --endpoint_.outage->counts->open;
         if (!retired_) ++endpoint_.outage->counts->lost;
+        if (!retired_ && !exclusive_) endpoint_.eviction.is_outdated = true;
     }
     state_ = state::dead;
     std::erase(endpoint_.open, this);
@@ -475,7 +495,7 @@ void connection::start_handshake() {
     handshake_.resp3 = endpoint_.resp3;
     handshake_.exclusive = exclusive_;
     handshake_.replicated = owner_->needs_wait();
-    handshake_.checks_eviction = endpoint_.settings.warns_of_eviction && !endpoint_.ever_connected;
+    handshake_.checks_eviction = endpoint_.settings.checks_eviction && endpoint_.eviction.is_outdated;
     handshake_.lost = endpoint_.lost;  // see `kill_lost_clients`
     known_lost_ = endpoint_.ever_lost;
     if (authentication_) handshake_.login = authentication_->take();
@@ -519,6 +539,7 @@ void connection::finish_handshake() {
         loop_.log(log_level::warning, endpoint_.settings.redacted() +
                                           " refuses CLIENT SETNAME: CLIENT LIST does not show client_name");
     }
+    if (handshake_.checks_eviction) endpoint_.eviction.store(handshake->eviction_warning, loop_.now());
     if (!handshake->eviction_warning.empty()) {
         // Not the URL, because clients with another user or database share the server's memory.
         const auto& server = endpoint_.settings;

@@ -10,6 +10,7 @@
 
 #include "engine/connections/authentication.hpp"
 #include "engine/connections/connector.hpp"
+#include "engine/connections/eviction.hpp"
 #include "engine/connections/outage.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/loop/pending_request.hpp"
@@ -38,6 +39,7 @@ struct endpoint {
     shared_channel* shared = nullptr;     ///< with `fail_fast`: its attempts show whether the server is down
     nanos abandoned_since = 0;            ///< set by `connection::give_up`, for the liveness check
     std::shared_ptr<engine::outage> outage;
+    eviction_check eviction;
     engine::router* router = nullptr;    ///< if there can be several servers
     std::vector<std::string> addresses;  ///< the numeric addresses of the host
     bool had_several_addresses = false;  ///< in any lookup so far
@@ -100,6 +102,9 @@ public:
         return in_flight_.empty() ? never : in_flight_.front()->delivery.sent_at;
     }
 
+    /// Removes the first request from `queue`, and buffers it or fails it, see `eviction_check`. Returns
+    /// false if it has to stay in the queue until the next reply has arrived.
+    bool take_first(std::deque<request_ptr>& queue, nanos now);
     /// Buffers a request; `flush` sends it. `now` is the loop's time.
     void enqueue(request_ptr request, nanos now);
     /// Buffers commands that belong to no request. Their replies are passed to on_push.
@@ -163,6 +168,7 @@ private:
     result<std::size_t> receive_all();
     void read_replies();
     void handle_reply(wire::reply& reply);
+    bool is_reading_eviction(nanos now);
     void append(request_ptr request, nanos now);
     void update_poller();
     void fail(const error& reason);
@@ -210,6 +216,7 @@ private:
     std::string client_address_;
     std::uint64_t known_lost_ = 0;  // `endpoint::ever_lost` when this connection last sent CLIENT KILL
     std::deque<request_ptr> in_flight_;
+    request_ptr eviction_reading_;  // the last one on this connection, or null
     nanos last_reply_at_ = 0;
     nanos last_active_at_ = 0;
     nanos grace_ = 0;

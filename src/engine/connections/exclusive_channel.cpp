@@ -31,9 +31,7 @@ void exclusive_channel::flush() {
     if (!connection_->ready() || connection_->congested()) return;
     const nanos now = loop_.now();
     while (!pending_.empty()) {
-        request_ptr next = std::move(pending_.front());
-        pending_.pop_front();
-        connection_->enqueue(std::move(next), now);
+        if (!connection_->take_first(pending_, now)) break;
     }
     connection_->flush();
 }

@@ -128,9 +128,7 @@ bool shared_channel::enqueue_until(std::deque<request_ptr>& queue, nanos held_fr
     if (queue.empty()) return true;
     const nanos now = loop_.now();
     while (!queue.empty() && queue.front()->delivery.queued_at < held_from) {
-        request_ptr next = std::move(queue.front());
-        queue.pop_front();
-        connection_->enqueue(std::move(next), now);
+        if (!connection_->take_first(queue, now)) break;
     }
     return queue.empty();
 }
@@ -307,6 +305,7 @@ void shared_channel::repeat(request_ptr request) {
 void shared_channel::replace(connection& connection) {
     if (&connection == connection_.get()) {
         connection.retire(endpoint_.settings.timeout);
+        endpoint_.eviction.is_outdated = true;
         retired_.push_back(std::move(connection_));
     }
     loop_.mark_dirty(*this);

@@ -43,6 +43,7 @@ result<done> reactor::make_backend() {
 
 // Destroys the coroutines before the connections that they use. Nothing is resumed.
 reactor::~reactor() {
+    inbox_->close();
     for (auto& running_operation : running_) {
         running_operation->destroy_frame();
         running_operation->context_.reset();
@@ -58,9 +59,11 @@ void reactor::submit(std::shared_ptr<operation> operation) {
     op.position_ = running_.size();
     op.reactor_ = this;
     running_.push_back(std::move(operation));
+    if (op.is_guest) ++guests_;
     context& ctx = op.context_.emplace(loop_, *backend_, *connections_);
     ctx.begin(op.timeout_, op.acks.value_or(backend_->default_acks()));
     ctx.keeps_waiting = op.keeps_waiting;
+    ctx.inbox = inbox_.get();
     op.launch(ctx, loop_.ready(),
               {[](void* self) {
                    auto& finished = *static_cast<engine::operation*>(self);
@@ -80,7 +83,13 @@ void reactor::move_to_finished(operation& operation) {
     operation.context_->end();
     operation.finished_ = true;
     auto& entry = running_[operation.position_];
-    finished_.push_back(std::move(entry));
+    std::shared_ptr<engine::operation> guest;  // deleted at the end
+    if (operation.is_guest) {
+        guest = std::move(entry);
+        --guests_;
+    } else {
+        finished_.push_back(std::move(entry));
+    }
     entry = std::move(running_.back());
     running_.pop_back();
     if (operation.position_ < running_.size()) running_[operation.position_]->position_ = operation.position_;
@@ -92,6 +101,7 @@ void reactor::cancel(operation& operation, errc reason) {
 
 void reactor::cancel_all(errc reason) {
     guard([&] {
+        if (reason == errc::closed) inbox_->close();
         for (const auto& running : running_) running->context_->interrupt(reason);
     });
 }
@@ -117,6 +127,9 @@ void reactor::drain() {
 void reactor::turn() {
     guard([this] {
         loop_.turn();
+        if (inbox_->has_operations()) {
+            for (auto& guest : inbox_->take()) submit(std::move(guest));
+        }
         finish_completed();
     });
 }

@@ -13,6 +13,7 @@
 #include "engine/loop/loop.hpp"
 #include "engine/operations/channel.hpp"
 #include "engine/operations/connection_pool.hpp"
+#include "engine/operations/inbox.hpp"
 #include "engine/operations/operation.hpp"
 
 namespace redislock::engine {
@@ -31,6 +32,7 @@ public:
     void submit(std::shared_ptr<operation> operation);
     /// Interrupts an operation. It finishes soon afterwards.
     void cancel(operation& operation, errc reason = errc::cancelled);
+    /// With errc::closed, this also closes the inbox.
     void cancel_all(errc reason);
 
     /// A descriptor for any event loop. If it is readable, call `pump`.
@@ -51,7 +53,10 @@ public:
 
     /// The operations that have finished since the last call, in order.
     std::vector<std::shared_ptr<operation>> take_finished() noexcept { return std::exchange(finished_, {}); }
-    std::size_t in_flight() const noexcept { return running_.size(); }
+    /// The number of running operations, without guests.
+    std::size_t in_flight() const noexcept { return running_.size() - guests_; }
+    /// Whether an operation from the inbox has not finished.
+    bool has_guests() const noexcept { return guests_ > 0 || inbox_->has_operations(); }
     /// Whether a cleanup request, e.g. the release of a lock, is still unanswered.
     bool has_pending_cleanup() const noexcept { return loop_.requests().cleanups() > 0; }
 
@@ -70,6 +75,7 @@ public:
 
     engine::loop& loop() noexcept { return loop_; }
     backend& server() noexcept { return *backend_; }
+    engine::inbox& inbox() noexcept { return *inbox_; }
     connection_pool& connections() noexcept { return *connections_; }
 
     void abandon_after_fork() noexcept { loop_.poller().abandon_after_fork(); }
@@ -84,6 +90,9 @@ private:
 
     const backend_factory factory_;
     mutable engine::loop loop_;
+    const std::shared_ptr<engine::inbox> inbox_ =
+        std::make_shared<engine::inbox>(loop_.poller().wake_handle());
+    std::size_t guests_ = 0;  // in `running_`
     std::unique_ptr<backend> backend_;
     std::unique_ptr<connection_pool> connections_;
     std::vector<std::shared_ptr<operation>> running_;

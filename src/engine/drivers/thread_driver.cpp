@@ -80,8 +80,9 @@ private:
     bool empty_ = true;
 };
 
-// Runs the reactor while it tries to connect. Calls that fail fast do not run it for long enough. This does
-// not wait for the reactor's poller, because then each reply of another server would wake this thread, too.
+// Runs the reactor while it has guests or tries to connect. Calls that fail fast do not run it for long
+// enough. This does not wait for the reactor's poller, because then each reply of another server would wake
+// this thread, too.
 class thread_driver::between_calls final : public background_work {
 public:
     explicit between_calls(std::weak_ptr<thread_driver> driver) : driver_(std::move(driver)) {}
@@ -97,7 +98,8 @@ public:
         if (driver->has_leader_) return;
         driver->reactor_->pump(0);
         driver->collect_finished(to_wake);
-        driver->runs_between_calls_ = driver->reactor_->loop().reconnecting > 0;
+        driver->runs_between_calls_ =
+            driver->reactor_->loop().reconnecting > 0 || driver->reactor_->has_guests();
         if (!driver->runs_between_calls_) driver_.reset();
     }
     bool is_urgent() const noexcept override { return false; }
@@ -116,6 +118,7 @@ bool thread_driver::start(std::shared_ptr<operation> operation) {
     wake_list to_wake(sleeping_);
     const std::scoped_lock lock(mutex_);
     if (closed_) return false;
+    if (!std::exchange(has_started_, true)) serve_guests();
     reactor_->submit(std::move(operation));
     const auto unflushed = unflushed_.fetch_add(1, std::memory_order_relaxed) + 1;
     if (!polling_) return true;  // this thread will lead and flush, or the leader will
@@ -145,6 +148,16 @@ bool thread_driver::wait(operation& operation, nanos slice) {
 void thread_driver::run_between_calls() try {
     runs_between_calls_ = run_in_background(std::make_unique<between_calls>(weak_from_this())).has_value();
 } catch (const std::system_error&) {  // NOLINT(bugprone-empty-catch): no poller; the next call tries again
+}
+
+// Not in the constructor, where `weak_from_this` is empty.
+void thread_driver::serve_guests() {
+    reactor_->inbox().on_post([weak_driver = weak_from_this()] {
+        const auto driver = weak_driver.lock();
+        if (!driver) return;
+        const std::scoped_lock lock(driver->mutex_);
+        if (!driver->runs_between_calls_) driver->run_between_calls();
+    });
 }
 
 void thread_driver::resumed() {

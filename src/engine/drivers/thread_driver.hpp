@@ -1,6 +1,6 @@
 // Lets blocking threads share one reactor. One waiting thread, the leader, polls for all. The others sleep
-// until their operation has finished or they become the leader. Starts no thread; but with `fail_fast`, the
-// background thread leads between calls while a server is down.
+// until their operation has finished or they become the leader. Starts no thread. But the background thread
+// leads between calls while the reactor has guests, and with `fail_fast`, while a server is down.
 //
 // Threads that were woken together tend to send their next requests at about the same time. So the first
 // request waits briefly for the others, and all are written together.
@@ -59,6 +59,7 @@ private:
     void collect_finished(wake_list& to_wake);
     void pass_leadership(wake_list& to_wake);
     void run_between_calls();
+    void serve_guests();
     void wait_for_cleanup(std::unique_lock<std::mutex>& lock, const operation& operation);
 
     std::mutex mutex_;
@@ -72,6 +73,7 @@ private:
     // again.
     int spin_score_ = 0;
     bool closed_ = false;
+    bool has_started_ = false;
     bool runs_between_calls_ = false;
     std::atomic<std::uint32_t> unflushed_ = 0;  // operations started since the last flush
     std::atomic<std::int32_t> resuming_ = 0;    // threads between `wait` and `resumed`

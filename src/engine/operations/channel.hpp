@@ -10,6 +10,7 @@
 
 #include "engine/loop/pending_request.hpp"
 #include "types/error.hpp"
+#include "wire/options.hpp"
 
 namespace redislock::engine {
 
@@ -97,6 +98,8 @@ public:
     /// How long to wait for them.
     virtual nanos acks_timeout() const noexcept { return second; }
     virtual std::string name() const = 0;
+    /// The settings of the client. Null for memory://.
+    virtual const wire::options* settings() const noexcept { return nullptr; }
 };
 
 }  // namespace redislock::engine

@@ -15,11 +15,13 @@
 #include "engine/loop/pending_request.hpp"
 #include "engine/operations/channel.hpp"
 #include "engine/operations/connection_pool.hpp"
+#include "engine/operations/intent.hpp"
 #include "types/result.hpp"
 
 namespace redislock::engine {
 
 class context;
+class inbox;
 
 /// Base of the awaitables below. Lives in the frame of the suspended coroutine.
 class wait {
@@ -167,6 +169,8 @@ public:
     /// Starts an operation with this total timeout. Its changes must be acknowledged by `acks` replicas.
     void begin(nanos timeout, std::uint32_t acks = 0);
     std::uint32_t acks() const noexcept { return acks_; }
+    /// Call this before the first request. If the intent is refused, the waits fail with errc::configuration.
+    void declare(engine::intent intent);
     /// Ends the operation: it can no longer time out.
     void end() noexcept { cancel_timer(); }
     /// Sets a new timeout that begins now, e.g. after a lock has been acquired.
@@ -263,6 +267,7 @@ public:
 
     engine::loop& loop() noexcept { return loop_; }
     backend& server() const noexcept { return backend_; }
+    engine::inbox* inbox = nullptr;  ///< of the reactor that runs the operation
 
 private:
     friend class wait;
@@ -286,6 +291,8 @@ private:
     nanos added_latency_ = 0;
     std::uint32_t acks_ = 0;
     request_stats stats_;
+    const std::string* refusal_ = nullptr;  // see `refuse_if_protected`
+    engine::intent intent_ = intent::other;
     bool sent_cleanup_ = false;
     bool sent_change_ = false;
 };

@@ -27,7 +27,8 @@ public:
     /// How many replicas must acknowledge the changes. By default, the number in the options of the backend.
     std::optional<std::uint32_t> acks;
     bool keeps_waiting =
-        false;  ///< it continues a call that has sent a request, see `context::keeps_waiting`
+        false;              ///< it continues a call that has sent a request, see `context::keeps_waiting`
+    bool is_guest = false;  ///< it has come through the reactor's `inbox`, so the driver does not get it
     std::shared_ptr<operation> follow_up;  ///< what a driver without waiters starts after this operation
     void* waiter = nullptr;                ///< who waits for this operation; used by the driver that runs it
 

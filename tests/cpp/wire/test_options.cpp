@@ -50,7 +50,7 @@ TEST(options, change_stream_is_a_boolean) {
 
 TEST(options, history_limit_is_a_number_of_entries) {
     const std::string start = "redis://h?history_limit=";
-    EXPECT_EQ(parse("redis://h").history_limit, 100U);
+    EXPECT_EQ(parse("redis://h").history_limit, std::nullopt);
     EXPECT_EQ(parse(start + "0").history_limit, 0U);
     EXPECT_EQ(parse(start + "1000000").history_limit, 1'000'000U);
     EXPECT_TRUE(parse(start + "5").destination() == parse("redis://h").destination());

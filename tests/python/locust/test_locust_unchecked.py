@@ -159,7 +159,7 @@ def test_ids_of_an_earlier_run_are_no_withdrawals(run_task, client, processes):
     for number in range(5):
         client.withdraw("ann", 3, idempotency_key=number)
     task = "self.client.withdraw_lua('ann', 3, idempotency_key=next(numbers) % 5)"
-    run = run_task(task, *processes)
+    run = run_task(task, "--overwrite-accounts", *processes)
     assert (set(run.requests), run.failures) == ({"withdraw_lua (replayed)"}, {})
     row = run.table()["withdraw_lua"]
     assert (row["ok"], row["replayed"]) == (0, run.requests["withdraw_lua (replayed)"])

@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 import redislock
 from redislock import _core
+from redislock._base.options import DEFAULT_HISTORY
 from redislock._servers.folder import PrivateFolder
 from redislock._servers.proxy import Proxy
 from redislock.demos._explain.model import MAX_BUYERS
@@ -110,6 +111,7 @@ def open_buyers(url: str, names: tuple[str, ...], *, prefix: str, timeout: float
                 db=server.db,
                 prefix=prefix,
                 change_stream=False,
+                history_limit=DEFAULT_HISTORY,
                 timeout=_WAIT,
                 max_retries=MAX_BUYERS,  # enough, because one buyer's EXEC succeeds in each round
                 lock_wait=_WAIT,

@@ -4,6 +4,7 @@
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
+#include "accounts/history.hpp"
 #include "accounts/short_path.hpp"
 #include "wire/numbers.hpp"
 #include "wire/server_error.hpp"
@@ -66,8 +67,8 @@ result<decision> withdrawal::decide(const engine::batch_replies& replies) const 
     if (!*balance) return refuse({status::missing, {}});
     if (**balance - change_.amount < settings_.floor) return refuse({status::insufficient, *balance});
 
-    const auto length = settings_.history_limit > 0 ? to_history_length(read.history_length, keys())
-                                                    : result<std::uint64_t>(0);
+    const auto length = settings_.history_length() > 0 ? to_history_length(read.history_length, keys())
+                                                       : result<std::uint64_t>(0);
     if (!length) return length.error();
     const auto time_ms = wire::to_time_ms(read.time);
     if (!time_ms) return time_ms.error();
@@ -81,16 +82,16 @@ decision withdrawal::refuse(receipt refusal) const {
     return {next_step::refuse, refusal};
 }
 
-// The same data as the ledger writes. The rule for trimming is that of `save_history` in ledger/save.lua.
+// The same data as the ledger writes.
 decision withdrawal::accept(amount balance, std::int64_t time_ms, std::uint64_t history_length) const {
     const amount new_balance = balance - change_.amount;
     decision accepted{.next = next_step::write,
                       .result = {.balance = new_balance, .amount = -change_.amount},
                       .balance_read = balance};
-    if (settings_.history_limit > 0) {
+    if (settings_.history_length() > 0) {
         accepted.history_entry = encode_entry({-change_.amount, new_balance, time_ms, std::string(strategy_),
                                                change_.idempotency_key, settings_.memo});
-        accepted.trims_history = static_cast<double>(history_length + 1) > 1.1 * settings_.history_limit;
+        accepted.last_kept_entry = last_kept_entry(settings_, history_length);
     }
     if (has_idempotency_key())
         accepted.record = encode_record(keys(), -change_.amount, new_balance, settings_);

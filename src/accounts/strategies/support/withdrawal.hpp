@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -22,8 +23,8 @@ struct decision {
     next_step next = next_step::ask_ledger;
     receipt result = {};  ///< of the refusal, or of the withdrawal if its writes are applied
     amount balance_read = 0;
-    std::string history_entry = {};  ///< empty if the client keeps no history
-    bool trims_history = false;
+    std::string history_entry = {};                    ///< empty if the client keeps no history
+    std::optional<std::int64_t> last_kept_entry = {};  ///< empty if the history is not trimmed
     std::string record = {};  ///< the result to store; empty without an idempotency key
 };
 // NOLINTEND(readability-redundant-member-init)
@@ -53,7 +54,7 @@ public:
     void add_writes(auto& out, const decision& decision) const {
         out.add("DECRBY", keys().balance, change_.amount);
         if (!decision.history_entry.empty()) out.add("LPUSH", history_key_, decision.history_entry);
-        if (decision.trims_history) out.add("LTRIM", history_key_, 0, settings_.history_limit - 1);
+        if (decision.last_kept_entry) out.add("LTRIM", history_key_, 0, *decision.last_kept_entry);
         if (has_idempotency_key()) {
             out.add("SET", keys().record(change_.idempotency_key), decision.record, "PX",
                     settings_.idempotency_ttl / millisecond);

@@ -1,0 +1,96 @@
+"""A lock is kept while its client's connection works, although the server refuses new connections."""
+
+import time
+
+import pytest
+import redis
+from shared.clients.adapters import combine_apis_with
+from shared.clients.runtimes import make_runtime
+from shared.locks.lock_types import RENEWED, renewal_of
+from shared.timing.waiting import wait_until
+
+import redislock
+
+REFUSALS = {
+    "password": (lambda raw: raw.config_set("requirepass", "changed"), "password"),
+    "maxclients": (lambda raw: raw.config_set("maxclients", 1), "max number of clients"),
+}
+
+
+@pytest.fixture
+def url(start_server):
+    """The URL of a server that only this test uses."""
+    return start_server(port=0, config={"requirepass": "secret"}).url.replace("://", "://:secret@")
+
+
+@pytest.fixture
+def raw(url):
+    with redis.Redis.from_url(url, single_connection_client=True) as client:
+        yield client
+
+
+@pytest.fixture(params=combine_apis_with("server"))
+def api_and_backend(request):
+    return request.param
+
+
+@pytest.fixture
+def runtime(api_and_backend, url):
+    runtime = make_runtime(api_and_backend[0], url, timeout=10.0)
+    yield runtime
+    runtime.close()
+
+
+def failed_renewals(caplog, name):
+    return [each for each in caplog.messages if "renewal" in each and name in each]
+
+
+@pytest.mark.all_apis
+@pytest.mark.ci
+@pytest.mark.parametrize("refusal", REFUSALS)
+async def test_lock_is_renewed_through_the_connection_of_its_client(rt, raw, name, refusal, caplog):
+    refuse, reason = REFUSALS[refusal]
+    await rt.result(rt.client.balance("ann"))  # connects
+    refuse(raw)
+    async with rt.holding(rt.client.lock(name, lease=RENEWED)) as held:
+        await rt.sleep(1.5 * RENEWED)
+        held.raise_if_lost()
+        assert raw.exists(name)
+    assert not raw.exists(name)
+    [warning] = failed_renewals(caplog, name)
+    assert reason in warning
+    assert "secret" not in warning
+
+
+def test_locks_of_several_clients_are_renewed(url, raw, connect, name):
+    clients = [connect(url) for _ in range(3)]
+    for each in clients:
+        each.balance("ann")  # connects
+    REFUSALS["password"][0](raw)
+    locks = [each.lock(f"{name}-{number}", lease=RENEWED).acquire() for number, each in enumerate(clients)]
+    wait_until(renewal_of(*locks))
+    for each in locks:
+        each.release()
+
+
+@pytest.mark.ci
+def test_lock_is_renewed_although_new_connections_get_no_answer(own_server, make_proxy, connect, name):
+    proxy = make_proxy(own_server)
+    with connect(proxy.url).lock(name, lease=6) as held:
+        proxy.hold_new_connections()
+        time.sleep(7)
+        held.raise_if_lost()
+
+
+@pytest.mark.ci
+def test_error_names_the_reason_if_no_connection_works(url, raw, connect, name, caplog):
+    client = connect(url)
+    client.balance("ann")  # connects
+    REFUSALS["password"][0](raw)
+    held = client.lock(name, lease=RENEWED).acquire()
+    raw.client_kill_filter(_type="normal", skipme=True)
+    wait_until(lambda: held.lost)
+    with pytest.raises(redislock.LockLostError, match=r"renewal has failed.*password"):
+        held.raise_if_lost()
+    wait_until(lambda: failed_renewals(caplog, name))
+    assert len(failed_renewals(caplog, name)) == 1
