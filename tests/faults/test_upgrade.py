@@ -190,6 +190,9 @@ def test_this_version_writes_the_keys_of_the_sample(raw, shop, go_to):
     go_to(0)
     store_budgets(shop)
     store_coordination(shop)
+    with redislock.Client(shop.url, prefix="shop") as load_test:
+        load_test._accounts.join_load_test()
+        load_test.create("marked")
     with lock_with_waiters(shop):
         keys = dump_keys(raw)
     check_keys("server.json", keys)
