@@ -8,6 +8,7 @@ from sqlalchemy import DDL, BigInteger, Column, MetaData, PrimaryKeyConstraint, 
 
 from redislock._base.strategies import ON_REDIS
 from redislock._relay.entries import to_integer, to_sortable
+from redislock._relay.statement import STATEMENT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -65,7 +66,7 @@ WHERE amount < 0
 """  # noqa: S608 - our names
 """One row for each item of each order."""
 
-VIEWS: Final = {"redislock_orders": _ORDERS}
+VIEWS: Final = {"redislock_orders": _ORDERS, "redislock_statement": STATEMENT}
 """The query of each view. A view may use earlier ones.
 
 They are created with the table, and `views.py` replaces those that differ. So a new version of a view must

@@ -178,7 +178,8 @@ def test_entry_remains_if_the_relay_may_not_insert(bank, relay, make_relay, data
 
 @on_both_databases
 def test_table_that_lacks_a_column_is_refused(relay, make_relay, cli, raw, database, ann_has_100):
-    execute(database, "DROP VIEW redislock_orders", "ALTER TABLE redislock_account_changes DROP COLUMN memo")
+    execute(database, "DROP VIEW redislock_orders", "DROP VIEW redislock_statement")
+    execute(database, "ALTER TABLE redislock_account_changes DROP COLUMN memo")
     refusing = make_relay()
     with pytest.raises(redislock.ServerError, match="lacks these columns: memo"):
         refusing.step()
