@@ -7,14 +7,17 @@ are used. The option `-p no:redislock` disables the plugin.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
-from typing import TYPE_CHECKING, TextIO
+import sys
+import weakref
+from typing import TYPE_CHECKING, Any, Final, TextIO
 
 import pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Generator, Iterator
 
     from redislock import Client
     from redislock.testing import (
@@ -26,6 +29,8 @@ if TYPE_CHECKING:
         TemporarySentinel,
         TemporaryServer,
     )
+    from redislock.testing._isolation import Isolation
+    from redislock.testing._redirect import Redirector
     from redislock.testing._running_server import RunningServer
 
 __all__ = [
@@ -39,20 +44,114 @@ __all__ = [
     "redislock_server",
 ]
 
+# The names of the plugins that are registered when they are needed.
+_ISOLATION: Final = "redislock-isolation"
+_REDIRECTOR: Final = "redislock-redirect"
+
+_ADVICE: Final = (
+    "Add `redislock_isolate = true` to pytest's configuration, so that clients that are created at import "
+    "time use a temporary server, too"
+)
+
+_environments: weakref.WeakKeyDictionary[pytest.Config, dict[str, str]] = weakref.WeakKeyDictionary()
 _uncaptured_stderr: list[TextIO] = []  # of each running pytest; a check that hangs prints to the last one
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Declare ``--redislock-url``, which can also be set in the configuration file."""
+    """Declare the options. ``--redislock-url`` can also be set in the configuration file."""
     text = "Redis server for the fixtures of redislock, with an empty database. Default: a temporary server."
     parser.getgroup("redislock").addoption("--redislock-url", metavar="URL", help=text)
     parser.addini("redislock_url", text)
+    text = "Give the whole run the server of redislock's fixtures, before your code is imported."
+    parser.addini("redislock_isolate", text, type="bool", default=False)
+    text = "Further environment variables that redislock_isolate sets to this server's URL."
+    parser.addini("redislock_isolate_env", text, type="args")
+
+
+@pytest.hookimpl(tryfirst=True)  # pytest-django imports the application in this hook
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Start the server of ``redislock_isolate``."""
+    if not early_config.getini("redislock_isolate"):
+        return
+    from redislock.testing._isolation import Isolation
+    from redislock.testing._redirect import Redirector
+
+    url = early_config.known_args_namespace.redislock_url or early_config.getini("redislock_url")
+    isolation = Isolation(early_config, url, early_config.getini("redislock_isolate_env"))
+    early_config.pluginmanager.register(isolation, _ISOLATION)
+    _register(early_config, Redirector(isolation.real, is_isolated=True))
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Keep a copy of standard error, which pytest does not capture during this hook."""
     _uncaptured_stderr.append(os.fdopen(os.dup(2), "w", encoding="utf-8", errors="backslashreplace"))
     config.add_cleanup(lambda: _uncaptured_stderr.pop().close())
+    if config.getini("redislock_isolate") and _isolation(config) is None:
+        raise pytest.UsageError(
+            "redislock_isolate: a conftest.py has loaded the plugin too late; add `-p redislock` to addopts"
+        )
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node: Any) -> None:
+    """Tell a worker of pytest-xdist the temporary servers of this process, which its environment may name."""
+    if "redislock.testing" in sys.modules:
+        from redislock.testing._real_server import temporary_addresses
+
+        node.workerinput["redislock_temporary"] = temporary_addresses()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Note the environment, which names the real server, before a fixture can change it."""
+    _environments[session.config] = dict(os.environ)
+
+
+@pytest.hookimpl(hookwrapper=True)  # `wrapper=True` would break projects with an older pytest
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, None, None]:
+    """Let each fixture end on the server on which it began, even if no redirection has occurred yet."""
+    plugins, teardown = request.config.pluginmanager, contextlib.ExitStack()
+    request.addfinalizer(teardown.close)  # finalizers run in reverse order
+    yield
+    url = getattr(plugins.get_plugin(_REDIRECTOR), "url", None)
+
+    def begin_teardown() -> None:
+        if (redirector := plugins.get_plugin(_REDIRECTOR)) is not None:
+            teardown.enter_context(redirector.for_teardown(url, request.scope))
+
+    request.addfinalizer(begin_teardown)
+
+
+def _isolation(config: pytest.Config) -> Isolation | None:
+    return config.pluginmanager.get_plugin(_ISOLATION)
+
+
+def _redirector(config: pytest.Config) -> Redirector:
+    from redislock.testing._real_server import RealServer, default_url
+    from redislock.testing._redirect import Redirector
+
+    redirector: Redirector | None = config.pluginmanager.get_plugin(_REDIRECTOR)
+    if redirector is None:
+        worker = _worker_input(config)
+        real = RealServer(
+            default_url(_environments[config]),
+            _ADVICE,
+            given_url=_given_url(config),
+            workers=worker.get("workercount", 1),
+            temporary=worker.get("redislock_temporary", ()),
+        )
+        redirector = Redirector(real)
+        _register(config, redirector)
+    return redirector
+
+
+def _register(config: pytest.Config, redirector: Redirector) -> None:
+    config.pluginmanager.register(redirector, _REDIRECTOR)
+    config.add_cleanup(redirector.close)
+
+
+def _worker_input(config: pytest.Config) -> dict[str, Any]:
+    return getattr(config, "workerinput", {})  # set by pytest-xdist
 
 
 def _given_url(config: pytest.Config) -> str:
@@ -72,20 +171,23 @@ def redislock_server(request: pytest.FixtureRequest) -> Iterator[TemporaryServer
     server, which is then restarted for the next test. With pytest-xdist, each worker has its own server.
 
     During the test, functions such as `redislock.withdraw` and new clients without a URL use this server. A
-    client that was created earlier, for example at import time, keeps its server. If the test uses such a
-    client of the default server, it gets a RuntimeWarning.
+    client that was created earlier, for example at import time, keeps its server. If that is your real
+    server, its changes raise ConfigurationError, and its reads cause a RuntimeWarning. With the option
+    ``redislock_isolate = true``, such clients use this server, too.
 
     With ``--redislock-url``, it is a database of that server. Tests that use more than its `url` are skipped.
     """
-    from redislock.testing import TemporaryServer
-    from redislock.testing._running_server import RunningServer
-    from redislock.testing._shared_server import share_server
+    from redislock.testing._shared_server import make_server, share_server
 
-    url = _given_url(request.config)
-    worker = getattr(request.config, "workerinput", {"workerid": "gw0"})["workerid"]  # set by pytest-xdist
-    server = RunningServer(url, int(worker.removeprefix("gw"))) if url else TemporaryServer(port=0)
-    with share_server(server, request) as shared:
-        yield shared
+    config = request.config
+    with contextlib.ExitStack() as resources:
+        if isolation := _isolation(config):
+            server = isolation.server
+        else:
+            server = make_server(_given_url(config), _worker_input(config).get("workerid", "gw0"))
+            resources.enter_context(share_server(server, config))
+        _redirector(config).redirect_tests(request, lambda: server.url)
+        yield server
 
 
 @pytest.fixture(scope="session")
@@ -100,7 +202,8 @@ def redislock_cluster(request: pytest.FixtureRequest) -> Iterator[TemporaryClust
     from redislock.testing import TemporaryCluster
     from redislock.testing._shared_server import share_server
 
-    with share_server(TemporaryCluster(), request) as cluster:
+    with share_server(TemporaryCluster(), request.config) as cluster:
+        _redirector(request.config).redirect_tests(request, lambda: cluster.url)
         yield cluster
 
 
@@ -116,7 +219,8 @@ def redislock_sentinel(request: pytest.FixtureRequest) -> Iterator[TemporarySent
     from redislock.testing import TemporarySentinel
     from redislock.testing._shared_server import share_server
 
-    with share_server(TemporarySentinel(), request) as deployment:
+    with share_server(TemporarySentinel(), request.config) as deployment:
+        _redirector(request.config).redirect_tests(request, lambda: deployment.url)
         yield deployment
 
 
@@ -165,10 +269,15 @@ def race(request: pytest.FixtureRequest, race_postgres: RacePostgres) -> Iterato
     clients need `race.url` or `race.postgres_url`. It deletes all data, so it has its own servers, even with
     ``--redislock-url``. Each test gets a new Redis server at the same `race.url`, so your application can
     keep a blocking client with a connection pool.
-    """
-    from redislock.testing._race.race import FixtureRace
-    from redislock.testing._redirect import redirect_test
 
-    with FixtureRace(race_postgres) as instance:
-        redirect_test(request, instance.url)
+    With ``redislock_isolate``, but without ``--redislock-url``, `race.url` is the address of the isolated
+    server, which is stopped meanwhile. So clients that were created at import time use the proxy, too.
+    """
+    from redislock.testing import TemporaryServer
+    from redislock.testing._race.race import FixtureRace
+
+    isolation = _isolation(request.config)
+    replaced = isolation.server if isolation and isinstance(isolation.server, TemporaryServer) else None
+    with FixtureRace(race_postgres, replaced) as instance:
+        _redirector(request.config).redirect_test(request, instance.url)
         yield instance

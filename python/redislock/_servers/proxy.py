@@ -66,10 +66,13 @@ class Proxy:
     Args:
         address: the server: the path of a Unix socket, or a host and a port.
         timeout: seconds to wait for a connection to the server, and for each reply.
+        port: listen on this port instead of a free one.
         path: listen on this Unix socket instead of a port.
     """
 
-    def __init__(self, address: Address, *, timeout: float | None = None, path: str = "") -> None:
+    def __init__(
+        self, address: Address, *, timeout: float | None = None, port: int = 0, path: str = ""
+    ) -> None:
         self.holding = False
         """Whether new requests are held. Otherwise they are forwarded at once."""
         self.held: list[Any] = []
@@ -86,7 +89,7 @@ class Proxy:
         self._sockets: set[socket.socket] = set()
         self._closed = False
         family = socket.AF_UNIX if path else socket.AF_INET
-        self._listener = socket.create_server(path or (HOST, 0), family=family)
+        self._listener = socket.create_server(path or (HOST, port), family=family)
         self.port: int = 0 if path else self._listener.getsockname()[1]
         self._acceptor = _start(self._accept)
 
@@ -97,6 +100,7 @@ class Proxy:
         self._closed = True
         connect(self._listener.getsockname(), None).socket.close()  # only this ends accept() on all systems
         self._acceptor.join()
+        _shut_down(self._listener)  # frees the port even if a forked child has a copy of the socket
         self._listener.close()
         _shut_down(*self._sockets)
 

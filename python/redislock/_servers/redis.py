@@ -16,6 +16,7 @@ import shutil
 import signal
 import socket
 import urllib.parse
+import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._servers.process import (
@@ -102,6 +103,7 @@ class TemporaryServer(BaseServer):
         self._config = dict(config or {})
         self._port = port or 0
         super().__init__(deadline=deadline, outlives=outlives)
+        _servers[self] = None
 
     @functools.cached_property
     def name(self) -> str:
@@ -187,6 +189,15 @@ class TemporaryServer(BaseServer):
         messages = [re.sub(r"^\d+:\w+ .*?\d\d:\d\d:\d\d\.\d+ [#*.-] ", "", line) for line in log.split("\n")]
         last = [line for line in messages if line.strip()][-3:]
         return ServerError(f"{self.program.path} did not start: {' / '.join(last) or 'its log is empty'}")
+
+
+_servers: weakref.WeakKeyDictionary[TemporaryServer, None] = weakref.WeakKeyDictionary()
+
+
+def running_servers() -> list[TemporaryServer]:
+    """Return the temporary servers of this process that run. Other threads may create servers meanwhile."""
+    servers = [reference() for reference in _servers.keyrefs()]  # `keyrefs` copies them in one step
+    return [server for server in servers if server is not None and server.running]
 
 
 def check_port(port: int) -> int:

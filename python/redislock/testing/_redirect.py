@@ -1,110 +1,83 @@
-"""Makes the server of a pytest fixture the default server, in each test that uses the fixture."""
+"""Makes the server of a pytest fixture the default server, in each test that uses the fixture.
+
+Existing clients are never moved: that would separate them from the redis-py clients beside them. Instead,
+the real server is protected for as long as the redirection lasts.
+"""
 
 from __future__ import annotations
 
 import contextlib
-import warnings
+import os
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from redislock import ConfigurationError
-from redislock._client.base import BaseClient, options_of_all_clients
-from redislock._client.default import default_server
+from redislock._client import default
+from redislock.testing._real_server import URL_VARIABLES
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable, Generator, Iterator, Mapping
 
-_PLUGIN: Final = "redislock-redirect"
+    from redislock.testing._real_server import RealServer
+
+__all__ = ["Redirector", "use_variables"]
+
 # If a test uses several fixtures, the first one with the highest rank decides.
 _RANKS: Final[dict[str | None, int]] = {"race": 2, "redislock_server": 1}
 
 
-def redirect_test(request: pytest.FixtureRequest, url: str) -> None:
-    """Redirect the current test to the server of the fixture of `request`."""
-    plugins = request.config.pluginmanager
-    redirector = plugins.get_plugin(_PLUGIN)
-    if redirector is None:
-        redirector = _Redirector()
-        plugins.register(redirector, _PLUGIN)
-        request.config.add_cleanup(redirector.restore)  # Ctrl-C skips the teardown hook
-    redirector.redirect(url, _RANKS.get(request.fixturename, 0))
+class Redirector:
+    """A pytest plugin that changes the default server until the end of the current test.
 
+    Args:
+        real: is protected during each redirection.
+        is_isolated: the whole run is redirected to another server, so that `real` is always protected.
+    """
 
-def redirect_tests(request: pytest.FixtureRequest, get_url: Callable[[], str]) -> None:
-    """Redirect the current test, and each later one that requests the session fixture of `request`."""
-
-    def redirect() -> None:
-        redirect_test(request, get_url())
-
-    # pytest has no hook for a request of a cached fixture, but it calls `execute` once in each test. Unlike
-    # the test's `fixturenames`, this includes requests with `getfixturevalue`.
-    definition = request._fixturedef  # type: ignore[attr-defined]  # noqa: SLF001
-    execute = definition.execute
-
-    def execute_and_redirect(request: pytest.FixtureRequest) -> Any:
-        value = execute(request)
-        redirect()
-        return value
-
-    definition.execute = execute_and_redirect
-    request.addfinalizer(lambda: setattr(definition, "execute", execute))
-    redirect()
-
-
-class _RealClients:
-    """The existing clients of the default server, which a redirection to `fixture_url` does not move."""
-
-    def __init__(self, fixture_url: str) -> None:
-        self._url = _real_url(fixture_url)
-        self._clients = [options for options in options_of_all_clients() if options.url == self._url]
-        self._calls_before = self._count_calls()
-
-    def _count_calls(self) -> list[object]:
-        return [options.statistics()["calls"] for options in self._clients]
-
-    def warn_if_used(self, test: pytest.Item) -> None:
-        """Issue a warning if they have made calls since this object was created."""
-        if self._count_calls() == self._calls_before:
-            return
-        message = (
-            f"this test or a fixture has used {self._url}, which may be your real server, through an older "
-            'client of redislock. See "Clients created at import time" in its docs/how-to/testing.md'
-        )
-        line = test.location[1] or 0  # from 0; some doctests have none
-        warnings.warn_explicit(message, RuntimeWarning, str(test.path), line + 1)
-
-
-def _real_url(fixture_url: str) -> str | None:
-    """Return the default URL, without its password. Return None if it is invalid or needs no protection."""
-    try:
-        url = BaseClient().url  # not `redislock.Client`, which the test may have replaced with a mock
-    except ConfigurationError:
-        return None
-    return None if url.startswith("memory://") or url == BaseClient(fixture_url).url else url
-
-
-class _Redirector:
-    """A pytest plugin that changes the default server until the end of the current test."""
-
-    def __init__(self) -> None:
-        self._url: str | None = None
+    def __init__(self, real: RealServer, *, is_isolated: bool = False) -> None:
+        self.url: str | None = None
+        """The server to which the current test is redirected."""
+        self._real = real
+        self._is_isolated = is_isolated
         self._rank = 0
         self._changes = contextlib.ExitStack()
-        self._real_clients: _RealClients | None = None
+        self._variables_before: dict[str, str | None] = {}
+        self._client_before = default._client
+        self._set_url(None)
 
-    def redirect(self, url: str, rank: int) -> None:
-        """Change the default server. If this test has already changed it, do so only with a higher rank."""
-        if self._url is None:
-            self._real_clients = _RealClients(url)
-        if self._url is None or rank > self._rank:
-            self._url, self._rank = url, rank
-            self._changes.enter_context(default_server(url))
+    def redirect_test(self, request: pytest.FixtureRequest, url: str) -> None:
+        """Redirect the current test to the server of the fixture of `request`, unless another outranks it."""
+        rank = _RANKS.get(request.fixturename, 0)
+        if self.url is None or rank > self._rank:
+            self._rank = rank
+            self._changes.enter_context(self._redirect(url))
 
-    def restore(self) -> None:
-        """Undo the changes of this test."""
-        self._url = self._real_clients = None
+    def redirect_tests(self, request: pytest.FixtureRequest, get_url: Callable[[], str]) -> None:
+        """Redirect the current test, and each later one that requests the session fixture of `request`."""
+        # pytest has no hook for a request of a cached fixture, but it calls `execute` once in each test.
+        # Unlike the test's `fixturenames`, this includes requests with `getfixturevalue`.
+        definition = request._fixturedef  # type: ignore[attr-defined]
+        execute = definition.execute
+
+        def execute_and_redirect(*arguments: Any, **options: Any) -> Any:
+            value = execute(*arguments, **options)
+            self.redirect_test(request, get_url())
+            return value
+
+        definition.execute = execute_and_redirect
+        request.addfinalizer(lambda: setattr(definition, "execute", execute))
+        self.redirect_test(request, get_url())
+
+    def for_teardown(self, url: str | None, scope: str) -> contextlib.AbstractContextManager[None]:
+        """Let a fixture end on the server on which it began. `url` is the redirection of its set-up."""
+        if url is None:
+            return contextlib.nullcontext() if self.url is None else self._suspend()
+        return contextlib.nullcontext() if scope == "function" else self._redirect(url)
+
+    def close(self) -> None:
+        """End the redirection and the protection. Ctrl-C skips the teardown hook."""
         self._changes.close()
+        self._real.set_protected(protected=False)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, None, None]:
@@ -112,20 +85,54 @@ class _Redirector:
         try:
             yield
         finally:
-            real_clients = self._real_clients
-            self.restore()  # first, because the warning can be an error
-            if real_clients is not None:
-                real_clients.warn_if_used(item)
+            self._changes.close()  # first, because the warning can be an error
+            self._real.warn_if_used(item)
 
-    @pytest.hookimpl(wrapper=True)
-    def pytest_fixture_setup(self, request: pytest.FixtureRequest) -> Generator[None, object, object]:
-        """Let a fixture end on the server on which it began, even if it ends after another test."""
-        url = self._url
-        if url is None or request.scope == "function":
-            return (yield)
-        teardown = contextlib.ExitStack()
-        request.addfinalizer(teardown.close)  # finalizers run in reverse order
+    @contextlib.contextmanager
+    def _redirect(self, url: str) -> Iterator[None]:
+        if self.url is None:
+            self._variables_before = {name: os.environ.get(name) for name in URL_VARIABLES}
+            self._client_before = default._client
+        with self._use_url(url), default.default_server(url):
+            yield
+
+    @contextlib.contextmanager
+    def _suspend(self) -> Iterator[None]:
+        client, default._client = default._client, self._client_before
         try:
-            return (yield)
+            with self._use_url(None), use_variables(self._variables_before):
+                yield
         finally:
-            request.addfinalizer(lambda: teardown.enter_context(default_server(url)))
+            default._client = client
+
+    @contextlib.contextmanager
+    def _use_url(self, url: str | None) -> Iterator[None]:
+        previous = self.url
+        self._set_url(url)
+        try:
+            yield
+        finally:
+            self._set_url(previous)
+
+    def _set_url(self, url: str | None) -> None:
+        self.url = url
+        self._real.set_protected(protected=self._is_isolated or url is not None)
+
+
+@contextlib.contextmanager
+def use_variables(values: Mapping[str, str | None]) -> Iterator[None]:
+    """Set environment variables in a block; None removes one. Changes by other code outlast the block."""
+    previous = {name: os.environ.get(name) for name in values}
+    _set_variables(values)
+    try:
+        yield
+    finally:
+        _set_variables({name: previous[name] for name in values if os.environ.get(name) == values[name]})
+
+
+def _set_variables(values: Mapping[str, str | None]) -> None:
+    for name, value in values.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value

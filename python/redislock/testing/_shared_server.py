@@ -12,7 +12,6 @@ import pytest
 
 from redislock._servers.group import ServerGroup
 from redislock._servers.redis import TemporaryServer, send_command
-from redislock.testing._redirect import redirect_tests
 from redislock.testing._running_server import RunningServer
 
 if TYPE_CHECKING:
@@ -24,15 +23,16 @@ if TYPE_CHECKING:
 _EXPECTED: Final = ("OK", "READONLY", "ERR unknown command")
 
 
-@contextlib.contextmanager
-def share_server(server: Server, request: pytest.FixtureRequest) -> Iterator[Server]:
-    """Run the server of a session fixture until the end of the `with` block.
+def make_server(given_url: str, worker: str) -> TemporaryServer | RunningServer:
+    """Return a temporary server, or the database of ``--redislock-url`` for a worker such as ``gw0``."""
+    return RunningServer(given_url, int(worker.removeprefix("gw"))) if given_url else TemporaryServer(port=0)
 
-    It is the default server in each test that uses the fixture, and is flushed after each test.
-    """
-    plugins = request.config.pluginmanager
+
+@contextlib.contextmanager
+def share_server(server: Server, config: pytest.Config) -> Iterator[Server]:
+    """Run a server until the end of the `with` block, and flush it after each test."""
+    plugins = config.pluginmanager
     with server:
-        redirect_tests(request, lambda: server.url)
         resetter = ServerResetter(server)
         plugins.register(resetter)
         try:

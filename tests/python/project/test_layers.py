@@ -151,8 +151,9 @@ def test_core_neither_reads_the_environment_nor_prints():
 # --- Python -------------------------------------------------------------------------------------
 
 # _base/options.py reads the clients' settings. _servers/process.py passes the environment to the servers it
-# starts. libpq reads PGHOST itself, and error messages name the host that it used.
-READERS = {"_base/options.py", "_servers/process.py"}
+# starts. libpq reads PGHOST itself, and error messages name the host that it used. The pytest plugin
+# replaces variables, and restores them.
+READERS = {"_base/options.py", "_servers/process.py", "testing/_isolation.py", "testing/_redirect.py"}
 
 
 def reads_environment(text):

@@ -159,10 +159,29 @@ class Race:
 
 
 class FixtureRace(Race):
-    """The `Race` of the pytest fixture. Each has a new server, but all of a process have the same port."""
+    """The `Race` of the pytest fixture. Each has a new server, but all of a process have the same port.
+
+    `replaced` is a server whose port the proxy takes, so that its clients reach the proxy.
+    """
+
+    def __init__(self, postgres: RacePostgres, replaced: TemporaryServer | None = None) -> None:
+        self._replaced = replaced
+        super().__init__(postgres)
 
     def _open_proxy(self, address: str) -> contextlib.AbstractContextManager[Proxy]:
+        if self._replaced is not None:
+            return _proxy_in_place_of(self._replaced, address)
         return _proxy_of_process(os.getpid()).use_server(address)
+
+
+@contextlib.contextmanager
+def _proxy_in_place_of(server: TemporaryServer, address: str) -> Iterator[Proxy]:
+    server.kill()
+    try:
+        with Proxy(address, timeout=_SERVER_TIMEOUT, port=server.port or 0) as proxy:
+            yield proxy
+    finally:
+        server.start()
 
 
 @functools.cache
