@@ -11,7 +11,8 @@ The other settings are arguments, environment variables or fields of the web UI:
     --amount-jitter    AMOUNT_JITTER    vary the amounts by up to this much, default 0
     --init-balance     INIT_BALANCE     initial balance of each run; default: 1,000,000,000, but an
                                         existing account of yours (--user-id) keeps its balance
-    --key-prefix       KEY_PREFIX       prefix of all keys; default: REDISLOCK_PREFIX, else redislock
+    --key-prefix       KEY_PREFIX       prefix of all keys; default: that of the URL, else
+                                        REDISLOCK_PREFIX, else redislock
     --max-retries      MAX_RETRIES      watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES,
                                         else 20
 

@@ -13,7 +13,14 @@ from redislock._base import options
 
 PAGE: Final = Path(__file__).with_name("settings.md")
 MARKERS: Final = re.compile(r"(?<=<!-- settings -->\n).*?(?=<!-- settings end -->)", re.DOTALL)
-IN_URL: Final = (*options.CONNECTION_OPTIONS, "change_stream", "history_limit", "idempotency_ttl")
+IN_URL: Final = (
+    *options.CONNECTION_OPTIONS,
+    "prefix",
+    *options.KEY_PATTERNS,
+    "change_stream",
+    "history_limit",
+    "idempotency_ttl",
+)
 
 
 def documented() -> dict[str, str]:

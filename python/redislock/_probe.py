@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import hashlib
+import re
 import secrets
 import time
 from typing import TYPE_CHECKING, Any, Final
@@ -19,6 +20,8 @@ from redislock import _core
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Literal
+
+    from redislock._client.budgets import AccountOrStock
 
 _NO_SCRIPTS: Final = "the server does not run scripts"
 _NO_TIME: Final = "scripts may not call TIME"
@@ -31,18 +34,20 @@ _NO_KILL: Final = "the server refuses CLIENT KILL or CLIENT ID"
 _NO_WITHDRAWAL: Final = "the server refuses a withdrawal"
 _NO_WITHDRAWAL_WITH_WATCH: Final = "the server refuses a withdrawal with WATCH"
 _NO_LOCK: Final = "the server refuses a lock"
+_NO_BALANCE_KEY: Final = "the user may not use the keys of balance_key"
+_NO_STOCK_KEY: Final = "the user may not use the keys of stock_key"
 
 _SCRIPTS: Final = (_NO_SCRIPTS, _NO_TIME)
 """The problems that prevent nearly every call. Looking for them writes nothing."""
 
 _FEATURES: Final = {
-    "withdraw": (*_SCRIPTS, _NO_WITHDRAWAL),
-    "withdraw_watch": (_NO_TRANSACTIONS, _NO_WITHDRAWAL_WITH_WATCH),
+    "withdraw": (*_SCRIPTS, _NO_BALANCE_KEY, _NO_WITHDRAWAL),
+    "withdraw_watch": (_NO_TRANSACTIONS, _NO_BALANCE_KEY, _NO_WITHDRAWAL_WITH_WATCH),
     "locks": (*_SCRIPTS, _NO_LOCK),
     "waiting for locks without polling": (*_SCRIPTS, _NO_LOCK, _NO_PUB_SUB),
     "deadlock detection": (*_SCRIPTS, _NO_LOCK, _NO_UNDECLARED_KEYS),
     "acks": (_NO_WAIT,),
-    "change_stream": (*_SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS),
+    "change_stream": (*_SCRIPTS, _NO_BALANCE_KEY, _NO_WITHDRAWAL, _NO_STREAMS),
     "protection from late requests": (_NO_KILL,),
 }
 """For each feature, the problems that prevent it."""
@@ -80,16 +85,23 @@ class Probe:
         self._client = client
         self._run: Callable[..., Any] = client._run
         self._make = _core.Probe(client._options)
-        self._accounts = _core.Accounts(client._options, prefix=client._prefix, change_stream=False)
+        make_accounts = functools.partial(
+            _core.Accounts, client._options, prefix=client._prefix, change_stream=False
+        )
+        self._accounts = make_accounts(**client._key_patterns)
         self._name = f"health-{secrets.token_hex(16)}"
-        self._key = self._accounts.keys(self._name)["balance"]
+        keys_with_prefix = make_accounts().keys(self._name)  # an ACL may demand the prefix
+        self._key, self._lock = keys_with_prefix["balance"], keys_with_prefix["lock"]
         tag = f"{{{self._name}}}:" if health.details.get("redis_mode") == "cluster" else ""
         self._waits = f"{client._locks.start}{tag}redislock:waits:{self._name}"
         self._refusal = functools.cache(self._try)
 
     def try_features(self) -> dict[str, str | None]:
         """Return for each feature why it does not work, or None if it works. The server must be a master."""
-        return {name: self._find(problems) for name, problems in _FEATURES.items()}
+        found = {name: self._find(problems) for name, problems in _FEATURES.items()}
+        if self._client._key_patterns["stock_key"]:
+            found["stock"] = self._find((*_SCRIPTS, _NO_STOCK_KEY))
+        return found
 
     def try_scripts(self) -> str | None:
         """Return why the scripts of redislock cannot run, or None if they can. This writes nothing."""
@@ -103,6 +115,10 @@ class Probe:
         return None
 
     def _try(self, problem: str) -> str | None:
+        if problem == _NO_BALANCE_KEY:
+            return self._advise_on_acl("balance_key", self._name)
+        if problem == _NO_STOCK_KEY:
+            return self._advise_on_acl("stock_key", self._client.stock(self._name))
         attempts: dict[str, Callable[[], object]] = {
             _NO_SCRIPTS: self._try_eval,
             _NO_TIME: lambda: self._script("redis.call('TIME')"),
@@ -121,6 +137,27 @@ class Probe:
         except redislock.ServerError as error:
             return str(error).partition(": ")[2] or str(error)
         return None
+
+    def _advise_on_acl(self, option: str, budget: AccountOrStock) -> str | None:
+        """Return which patterns the ACL lacks for the keys of this option, or None. This writes nothing."""
+        if not self._client._key_patterns[option] or self._refusal(_NO_SCRIPTS):
+            return None
+        keys = self._client.keys(budget)
+        value, history = self._to_acl_pattern(keys["balance"]), self._to_acl_pattern(keys["history"])
+        needed = {value: keys["balance"], history.removesuffix("history") + "*": keys["history"]}
+        missing = [pattern for pattern, key in needed.items() if not self._may_use(key)]
+        return f"add {' '.join(missing)} to its ACL" if missing else None
+
+    def _to_acl_pattern(self, key: str) -> str:
+        """Return a pattern for this key with any name. '?' replaces what ACL files would need to quote."""
+        return "~" + re.sub(r"[][*\\\s'\"]", "?", key).replace(self._name, "*")
+
+    def _may_use(self, key: str) -> bool:
+        try:
+            self._command("EVAL", "return 1", "1", key)  # needs the permission to read and write the key
+        except redislock.ServerError as error:
+            return not isinstance(error, redislock.PermissionDeniedError)  # a trial reports other errors
+        return True
 
     def _command(self, *words: str) -> Any:
         return self._run(self._make.command(words))
@@ -161,7 +198,7 @@ class Probe:
 
     def _try_lock(self) -> None:
         locks = self._client._locks
-        name = self._accounts.keys(self._name)["lock"]  # with the client's prefix, which an ACL may demand
+        name = self._lock
         try:
             # A semaphore uses the commands of a mutex, and more.
             held = self._run(locks.acquire([name], "p", self._name, 30, 0, as_keys=True), 0)

@@ -155,6 +155,15 @@ void register_options(py::module_& m) {
         .def_property_readonly("max_connections",
                                [](const client_options& self) { return self.server.max_connections; })
         .def_property_readonly(
+            "prefix", [](const client_options& self) { return self.server.prefix; },
+            "The URL's parameter of this name, or None.")
+        .def_property_readonly(
+            "balance_key", [](const client_options& self) { return self.server.balance_key; },
+            "The URL's parameter of this name, or an empty text.")
+        .def_property_readonly(
+            "stock_key", [](const client_options& self) { return self.server.stock_key; },
+            "The URL's parameter of this name, or an empty text.")
+        .def_property_readonly(
             "change_stream", [](const client_options& self) { return self.server.change_stream; },
             "The URL's parameter of this name, or False.")
         .def_property_readonly(

@@ -66,11 +66,13 @@ struct client::state {
 };
 
 result<client> client::open(std::string_view url, const client_settings& settings) {
-    if (!is_utf8(url) || !is_utf8(settings.prefix))
+    if (!is_utf8(url) || !is_utf8(settings.prefix.value_or("")))
         return {errc::invalid_argument, "the URL and prefix must be valid UTF-8"};
     auto server = wire::parse_url(url);
-    const auto scheme = key_scheme::make(settings.prefix);
-    if (!server || !scheme) return server ? scheme.error() : server.error();
+    if (!server) return server.error();
+    const auto prefix = settings.prefix.value_or(server->prefix.value_or(std::string(defaults::prefix)));
+    const auto scheme = key_scheme::make(prefix, server->balance_key, server->stock_key);
+    if (!scheme) return scheme.error();
     server->library_version = REDISLOCK_VERSION;
     server->checks_eviction = true;
     const bool is_in_memory = server->scheme == wire::scheme::memory;

@@ -27,7 +27,7 @@ struct whole_number {
 // NOLINTBEGIN(readability-redundant-member-init): with these, callers can omit members without a warning
 /// They have the names, the meaning and the defaults of Python's `ClientOptions`.
 struct client_settings {
-    std::string prefix{defaults::prefix};
+    std::optional<std::string> prefix = {};           ///< default: as in the URL, else "redislock"
     std::optional<std::uint32_t> history_limit = {};  ///< default: as in the URL
     std::optional<bool> change_stream = {};           ///< default: as in the URL
 };
@@ -49,7 +49,7 @@ class client {
 public:
     using text = std::string_view;
 
-    /// Does not connect yet. Options of the connection are in the URL: "redis://localhost?timeout=2".
+    /// Does not connect yet. Options are in the URL: "redis://localhost?timeout=2&balance_key=bal:{user}".
     static result<client> open(std::string_view url, const client_settings& settings = {});
 
     /// Creates an account. If it exists, leaves it as it is. The receipt has the balance, and `created`.

@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "types/amount.hpp"
+#include "types/keys.hpp"
 #include "wire/similar_name.hpp"
 
 namespace redislock::wire {
@@ -112,6 +113,37 @@ result<done> set_acks(options& settings, std::string_view /*name*/, std::string_
         "acks must be the number of replicas that have to acknowledge a change, from 0 to 100");
 }
 
+// A prefix or a pattern with a stray character would name other data.
+result<done> check_key_text(std::string_view name, std::string_view text) {
+    const auto refuse = [name](const char* reason) {
+        return configuration_error("the URL's " + std::string(name) + ' ' + reason);
+    };
+    if (!is_utf8(text)) return refuse("must be valid UTF-8");
+    if (std::any_of(text.begin(), text.end(), [](unsigned char c) { return c < ' ' || c == 127; }))
+        return refuse("contains a control character, probably a line break from a file with CRLF; remove it");
+    if (text.starts_with(' ') || text.ends_with(' ')) return refuse("begins or ends with a space; remove it");
+    if (text.find('=', text.find_first_of("?;,")) != std::string_view::npos)
+        return refuse("seems to contain an option; write a '&' before each option except the first");
+    return done{};
+}
+
+result<done> set_prefix(options& settings, std::string_view name, std::string_view text) {
+    if (auto checked = check_key_text(name, text); !checked) return checked;
+    if (const auto keys = key_scheme::make(text); !keys) return keys.error();
+    settings.prefix = text;
+    return done{};
+}
+
+template <auto Pattern>
+result<done> set_pattern(options& settings, std::string_view name, std::string_view text) {
+    if (text.empty()) return configuration_error(std::string(name) + " must not be empty");
+    if (auto checked = check_key_text(name, text); !checked) return checked;
+    settings.*Pattern = text;
+    if (const auto keys = key_scheme::make("", settings.balance_key, settings.stock_key); !keys)
+        return keys.error();
+    return done{};
+}
+
 // The member at the end of a path of members, such as `&options::tls, &tls_options::certfile`.
 template <auto... Path>
 auto& option_at(options& settings) noexcept {
@@ -193,6 +225,9 @@ constexpr auto known_options = std::to_array<known_option>({
     {"allow_eviction", set_flag<&options::allow_eviction>},
     {"acks", set_acks},
     {"acks_timeout", set_duration<&options::acks_timeout>},
+    {"prefix", set_prefix},
+    {"balance_key", set_pattern<&options::balance_key>},
+    {"stock_key", set_pattern<&options::stock_key>},
     {"change_stream", set_flag<&options::change_stream>},
     {"history_limit", set_history_limit},
     {"idempotency_ttl", set_idempotency_ttl},
@@ -265,6 +300,9 @@ options options::destination() const {
     found.allow_eviction = defaults.allow_eviction;
     found.acks = defaults.acks;
     found.acks_timeout = defaults.acks_timeout;
+    found.prefix.reset();
+    found.balance_key.clear();
+    found.stock_key.clear();
     found.change_stream = defaults.change_stream;
     found.history_limit = defaults.history_limit;
     found.idempotency_ttl = defaults.idempotency_ttl;

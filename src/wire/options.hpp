@@ -74,7 +74,10 @@ struct options {
     tls_options tls;
     std::shared_ptr<tls_context> shared_tls;  ///< of all event loops of a client; null: each has its own
 
-    // The defaults for the accounts of this client.
+    // The defaults for the keys and the accounts of this client.
+    std::optional<std::string> prefix;
+    std::string balance_key;  ///< a pattern, see `key_scheme`; empty: none
+    std::string stock_key;
     bool change_stream = false;
     std::optional<std::uint32_t> history_limit;
     nanos idempotency_ttl = defaults::idempotency_ttl;

@@ -32,6 +32,7 @@ VARIABLES: Final = {
 # Many programs use this variable, often for a cache. Clearing that cache would delete all balances.
 _SHARED_URL: Final = "REDIS_URL"
 
+KEY_PATTERNS: Final = ("balance_key", "stock_key")
 DEFAULT_HISTORY: Final = int(_core.default_settings()["history_limit"])
 
 
@@ -75,14 +76,14 @@ class ClientOptions(TypedDict, total=False):
 
     prefix: str | None
     """Prefix of all keys and channels. With "redislock" or "", the name of a lock or an entity is its key.
-    Default: ``REDISLOCK_PREFIX``, else "redislock"."""
+    Default: from the URL, else ``REDISLOCK_PREFIX``, else "redislock"."""
     balance_key: str | None
     """Pattern of the keys with balances, e.g. ``"shop:{user}:credit"`` to use those of another program.
-    Default: keys like ``redislock:{alice}:balance``."""
+    Default: from the URL, else keys like ``redislock:{alice}:balance``."""
     stock_key: str | None
     """Pattern of the keys with stock levels, e.g. ``"stock:product:{sku}"``. The item's other keys begin with
-    ``{stock:product:123}:stock:``. No key may match both this and `balance_key`. Default: keys like
-    ``redislock:{ticket}:stock``."""
+    ``{stock:product:123}:stock:``. No key may match both this and `balance_key`. Default: from the URL,
+    else keys like ``redislock:{ticket}:stock``."""
     history_limit: int | None
     """Entries to keep in the history of an account. Default: from the URL, else 100, but a history with more
     than 110 entries keeps its length."""
@@ -223,17 +224,18 @@ def split_options(options: ClientOptions) -> tuple[dict[str, Any], dict[str, Any
     """Return connection options and account options, without those that are None."""
     given = {name: value for name, value in options.items() if value is not None}
     account_options = {name: given.pop(name) for name in _ACCOUNT_OPTIONS if name in given}
-    for name in ("balance_key", "stock_key"):
+    for name in KEY_PATTERNS:
         if account_options.get(name) == "":  # for example from a variable that is not set
             raise ConfigurationError(f"{name} must not be empty")
     return given, account_options
 
 
-def add_account_defaults(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Add `prefix` and `max_retries` from the environment. The native core has the other defaults."""
+def add_account_defaults(options: Mapping[str, Any], server: _core.Options) -> dict[str, Any]:
+    """Add the names of keys and `max_retries` from the URL or the environment. The core adds the rest."""
     return {
+        **{name: getattr(server, name) for name in KEY_PATTERNS},
         **options,
-        "prefix": environment_prefix() if "prefix" not in options else enum_value(options["prefix"]),
+        "prefix": default_prefix(server) if "prefix" not in options else enum_value(options["prefix"]),
         "max_retries": environment_retries() if "max_retries" not in options else options["max_retries"],
     }
 
@@ -286,16 +288,38 @@ def make_options(
     if url is not None:
         if not isinstance(url, str):
             raise TypeError(f"url must be a str, not {type(url).__name__}")
-        return _core.Options(_check_encoding("the URL", check_url_text(url)), overrides, credentials)
+        return _parse_url(url, overrides, credentials)
     variable, found = read_default("url")
     if variable is None:
         return _core.Options(found, overrides, credentials)
     try:
-        # Without `overrides`, whose errors are not the variable's fault.
-        _core.Options(_check_encoding("the URL", check_url_text(found)))
+        _parse_url(found, [], None)  # without `overrides`, whose errors are not the variable's fault
     except ConfigurationError as error:
         raise ConfigurationError(f"environment variable {variable}: {error}") from None
     return _core.Options(found, overrides, credentials)
+
+
+def _parse_url(
+    url: str, overrides: list[tuple[str, str]], credentials: _core.Credentials | None
+) -> _core.Options:
+    server = _core.Options(_check_encoding("the URL", check_url_text(url)), overrides, credentials)
+    for name in ("prefix", *KEY_PATTERNS):  # the core knows only the stray characters of ASCII
+        if stray := find_stray_character(getattr(server, name) or ""):
+            raise ConfigurationError(f"the URL's {name} {stray}")
+    return server
+
+
+def without_key_patterns(url: str | None) -> str | None:
+    """Return a URL for load tests and demonstrations. None stands for that of the environment.
+
+    They separate their accounts from real ones by a prefix or a name. A key pattern would bypass the prefix.
+    """
+    server = make_options(url, {})
+    if not any(getattr(server, name) for name in KEY_PATTERNS):
+        return url
+    address, _, query = (url or read_default("url")[1]).partition("?")
+    kept = [parameter for parameter in query.split("&") if parameter.partition("=")[0] not in KEY_PATTERNS]
+    return f"{address}?{'&'.join(kept)}"
 
 
 def read_default(option: str) -> tuple[str | None, str]:
@@ -333,8 +357,13 @@ def url_in_environment(url: str) -> Iterator[None]:
                 os.environ[name] = value
 
 
+def default_prefix(server: _core.Options) -> str:
+    """Return the prefix of the server's URL, else that of the environment."""
+    return environment_prefix() if server.prefix is None else server.prefix
+
+
 def environment_prefix() -> str:
-    """Return the default prefix of all keys."""
+    """Return the prefix of all keys if neither an argument nor the URL has one."""
     variable, prefix = read_default("prefix")
     if "{" in prefix or "}" in prefix:
         raise ConfigurationError(f"environment variable {variable} must not contain braces")

@@ -37,7 +37,7 @@ Url = Annotated[
     str | None,
     option(
         "URL",
-        "Server to use; new keys are created there and deleted again. "
+        "Server to use; new keys are created there and deleted again. Key patterns in the URL are ignored. "
         "Default: a temporary server, started for the run.",
     ),
 ]

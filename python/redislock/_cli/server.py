@@ -12,8 +12,10 @@ import typer
 import redislock
 from redislock._base.text import show_duration
 from redislock._cli._common import (
+    BalanceKey,
     Json,
     Output,
+    StockKey,
     flag,
     integer,
     invalid,
@@ -168,7 +170,12 @@ def _report_ends(servers: dict[str, TemporaryServer]) -> None:
 
 # `health` warns of eviction, so its trials must work on such a server.
 @app.command()
-@functools.partial(with_client, make_client=functools.partial(open_client, allow_eviction=True))
+@functools.partial(
+    with_client,
+    make_client=functools.partial(open_client, allow_eviction=True),
+    balance_key=BalanceKey,
+    stock_key=StockKey,
+)
 def health(
     client: redislock.Client,
     features: Annotated[
@@ -180,6 +187,7 @@ def health(
 
     With acks in the URL, it also checks that enough replicas are in sync. The change stream needs a relay
     while one of its keys exists. Exit code 3 if the server cannot be reached, or cannot write to its disk.
+    With key patterns, --features tries a key of each, and names the patterns that the ACL lacks.
 
     Examples:
         redislock health

@@ -10,7 +10,7 @@ from redislock._base.client_parts import ClientParts
 from redislock._base.confirmations import BackgroundConfirmations
 from redislock._base.credentials import thread_for
 from redislock._base.fork import notice_fork, reset_in_child
-from redislock._base.options import add_account_defaults, make_options, split_options
+from redislock._base.options import KEY_PATTERNS, add_account_defaults, make_options, split_options
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.redis_py import encoding_from_redis, url_from_redis
 from redislock._base.statistics import read_statistics
@@ -43,8 +43,9 @@ class BaseClient(OnlyCopyable, ClientParts):
         self._options = make_options(
             url, connection_options, None if self._credentials is None else self._credentials.native
         )
-        account_options = add_account_defaults(account_options)
+        account_options = add_account_defaults(account_options, self._options)
         self._prefix: str = account_options["prefix"]
+        self._key_patterns: dict[str, str] = {name: account_options[name] for name in KEY_PATTERNS}
         self._accounts = _core.Accounts(self._options, **account_options)
         self._confirmations = BackgroundConfirmations(self._options)
         self._locks = _core.Locks(self._options, warn_after, self._prefix)
@@ -80,7 +81,7 @@ class BaseClient(OnlyCopyable, ClientParts):
 
     @property
     def url(self) -> str:
-        """The server's address, without the password."""
+        """The server's address, without the password and the options."""
         return self._options.url
 
     @property

@@ -7,9 +7,11 @@ generated in the calling thread, which releases the GIL except for a moment ever
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.durations import to_seconds
+from redislock._base.options import default_prefix, make_options
 from redislock._base.strategies import ON_SQL_ONLY
 from redislock.load._multi_process import MultiProcessGenerator
 from redislock.load._report import PYTHON_LIMIT
@@ -66,8 +68,11 @@ def execute(
     url: str | None, settings: LoadSettings, on_progress: Callable[[Progress], object] | None = None
 ) -> Report:
     """Do the same as `run`, with the arguments in one object."""
+    on_sql = settings.strategy in ON_SQL_ONLY
+    if settings.prefix is None and not on_sql:
+        settings = dataclasses.replace(settings, prefix=default_prefix(make_options(url, {})))
     settings = settings.resolve()
-    open_session = _open_sql_session if settings.strategy in ON_SQL_ONLY else _open_redis_session
+    open_session = _open_sql_session if on_sql else _open_redis_session
     with contextlib.ExitStack() as stack:
         report = open_session(stack, url, settings).run(on_progress)
     if report.interrupted:

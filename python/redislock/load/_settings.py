@@ -62,7 +62,7 @@ class LoadSettings:
     processes: int = 1
     """Number of processes that generate the load together. Must be 1 for SQL strategies."""
     prefix: str | None = None
-    """Key prefix, to which a random part is added; None: that of `Client`."""
+    """Key prefix, to which a random part is added; None: that of `Client`. Key patterns are ignored."""
     max_retries: int | None = None
     """Retries of `watch`, `version` and `serializable` after a conflict; None: as in `Client`."""
     lock_wait: float = 1.0

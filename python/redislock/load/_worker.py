@@ -8,7 +8,7 @@ import resource
 from typing import Any, Final
 
 from redislock import Client, _core
-from redislock._base.options import DEFAULT_HISTORY
+from redislock._base.options import DEFAULT_HISTORY, without_key_patterns
 from redislock.load._processes import connect_to_parent
 from redislock.load._settings import LoadSettings
 
@@ -22,7 +22,7 @@ _OTHER_FILES: Final = 128  # open files that a process needs for other purposes
 def open_client(url: str | None, settings: LoadSettings) -> Client:
     """Return a client of the server, with the options that the settings contain."""
     return Client(
-        url,
+        without_key_patterns(url),
         prefix=settings.prefix,
         timeout=settings.timeout,
         acks=settings.acks or None,  # None: from the URL

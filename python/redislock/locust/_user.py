@@ -108,7 +108,7 @@ class RedisLockUser(locust.User, CheckedUser):
         """
         host = environment.host if environment is not None and environment.host else cls.host
         check_redis_host(host)
-        options = {"max_connections": 1000, **client_options(environment), **cls.client_options, **more}
+        options = {"max_connections": 1000, **client_options(environment, host), **cls.client_options, **more}
         return mark_new_accounts(redislock.Client(host or None, **options))
 
     @classmethod
@@ -118,7 +118,8 @@ class RedisLockUser(locust.User, CheckedUser):
     @classmethod
     def _shared_client(cls, run: Run) -> redislock.Client:
         environment = run.environment
-        settings = (cls, environment.host or cls.host, *client_options(environment).items())
+        host = environment.host or cls.host
+        settings = (cls, host, *client_options(environment, host).items())
         if settings not in run.clients:
             run.clients[settings] = cls.make_client(environment)
         return run.clients[settings]

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redislock import ConfigurationError
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE, MAX_RETRIES
-from redislock._base.options import VARIABLES, read_default
+from redislock._base.options import VARIABLES, make_options, read_default
 from redislock._base.strategies import ON_REDIS
 from redislock._base.text import find_stray_character
 
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 DEFAULT_BALANCE: Final = 1_000_000_000
 _DEFAULT_USER: Final = "load-test"
+_MASTER_PREFIX: Final = "redislock_default_prefix"  # a parsed option, which Locust sends to the workers
 _declared: set[Argument] = set()  # a locustfile may have its own argument with the same name
 
 
@@ -43,7 +44,7 @@ class Argument:
     smallest: int = 0
     largest: int = MAX_AMOUNT
     option: str = ""
-    """The option of the client whose default is used, e.g. ``prefix``."""
+    """The option of the client whose default is used, e.g. ``max_retries``."""
 
     @property
     def variable(self) -> str:
@@ -98,7 +99,9 @@ INIT_BALANCE: Final = Argument(
     "its balance, but locust/locustfile.py refills its default accounts",
     largest=MAX_BALANCE,
 )
-KEY_PREFIX: Final = Argument("key_prefix", "", "Prefix of all keys", option="prefix")
+KEY_PREFIX: Final = Argument(
+    "key_prefix", "", "Prefix of all keys. Empty: that of the URL, else REDISLOCK_PREFIX, else redislock"
+)
 RETRIES: Final = Argument(
     "max_retries", "", "watch: retries after a conflict", largest=MAX_RETRIES, option="max_retries"
 )
@@ -111,6 +114,8 @@ def add_arguments(parser: LocustArgumentParser, **_: object) -> None:
     """Declare the arguments; a listener for Locust's ``init_command_line_parser``."""
     for argument in _ARGUMENTS:
         argument.add_to(parser)
+    # Not the default of --key-prefix, because that would override the URL.
+    parser.set_defaults(**{_MASTER_PREFIX: read_default("prefix")[1]})
 
 
 def add_strategies_argument(parser: LocustArgumentParser, **_: object) -> None:
@@ -177,10 +182,19 @@ def _parse_strategies(text: str) -> tuple[Any, ...]:
     return names
 
 
-def client_options(environment: Environment | None) -> dict[str, Any]:
-    """Return those arguments that are options of the client, if they were declared."""
+def client_options(environment: Environment | None, url: str | None) -> dict[str, Any]:
+    """Return those arguments that are options of a client with this URL, if they were declared."""
     if environment is None:
         return {}
-    prefix, retries = KEY_PREFIX.text(environment), RETRIES.integer(environment)
-    options = {"prefix": prefix or None, "max_retries": retries}
+    prefix = KEY_PREFIX.text(environment) or _prefix_of_master(environment, url)
+    retries = RETRIES.integer(environment)
+    options = {"prefix": prefix, "max_retries": retries}
     return {name: value for name, value in options.items() if value is not None}
+
+
+def _prefix_of_master(environment: Environment, url: str | None) -> str | None:
+    """Return the prefix of the master's environment, if a worker needs it instead of its own default."""
+    prefix: str | None = getattr(environment.parsed_options, _MASTER_PREFIX, None)
+    if prefix in (None, read_default("prefix")[1]) or make_options(url or None, {}).prefix is not None:
+        return None
+    return prefix

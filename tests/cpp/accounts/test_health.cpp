@@ -41,12 +41,14 @@ struct health_test : testing::Test {
         EXPECT_EQ(
             reactor.shared().oldest(),
             "INFO | CONFIG GET save | CONFIG GET cluster-require-full-coverage | "
-            "CONFIG GET min-replicas-to-write | CONFIG GET aof-load-truncated | CONFIG GET appendfsync");
+            "CONFIG GET min-replicas-to-write | CONFIG GET aof-load-truncated | CONFIG GET appendfsync | "
+            "CONFIG GET no-appendfsync-on-rewrite");
         reactor.shared().answer({bulk(info), list({bulk("save"), bulk(save)}),
                                  list({bulk("cluster-require-full-coverage"), bulk(full_coverage)}),
                                  list({bulk("min-replicas-to-write"), bulk(min_replicas)}),
                                  list({bulk("aof-load-truncated"), bulk("no")}),
-                                 list({bulk("appendfsync"), bulk("always")})});
+                                 list({bulk("appendfsync"), bulk("always")}),
+                                 list({bulk("no-appendfsync-on-rewrite"), bulk("no")})});
         reactor.settle();
         EXPECT_TRUE(call->finished() && call->outcome().has_value());
         return *call->outcome();
@@ -101,6 +103,18 @@ TEST_F(health_test, warns_that_scripts_of_garnet_are_not_atomic) {
     EXPECT_EQ(result.version, "1.0.90");
     ASSERT_EQ(result.warnings.size(), 1U);
     EXPECT_NE(result.warnings[0].find("--lua-transaction-mode"), std::string::npos);
+}
+
+TEST_F(health_test, warns_about_redis_before_6_2_6) {
+    for (const auto* version : {"6.2.5", "6.2.4", "6.0.20", "5.9.9"}) {
+        const auto result = report(replace(healthy, "7.0.15", version));
+        ASSERT_EQ(result.warnings.size(), 1U) << version;
+        EXPECT_TRUE(result.warnings[0].ends_with("use 6.2.6 or newer"));
+    }
+    for (const auto* version : {"6.2.6", "6.2.14", "6.10.0", "7.0.0", "10.0.0", "6.2", "unknown", ""})
+        EXPECT_EQ(report(replace(healthy, "7.0.15", version)).warnings, strings{}) << version;
+    const auto other_product = replace(healthy, "7.0.15", "4.0.0") + "kvrocks_version:2.9.0\r\n";
+    EXPECT_EQ(report(other_product).warnings, strings{});
 }
 
 TEST_F(health_test, warns_about_eviction_only_if_memory_is_limited) {
@@ -164,7 +178,8 @@ TEST_F(health_test, without_config_permission_assumes_snapshots) {
     }
     reactor.shared().answer({bulk(replace(healthy, "aof_enabled:1", "aof_enabled:0")),
                              error_reply("NOPERM no config for you"), error_reply("NOPERM"),
-                             error_reply("NOPERM"), error_reply("NOPERM"), error_reply("NOPERM")});
+                             error_reply("NOPERM"), error_reply("NOPERM"), error_reply("NOPERM"),
+                             error_reply("NOPERM")});
     reactor.settle();
     EXPECT_EQ(warnings_of(*call->outcome()), strings{"append-only"});
 }

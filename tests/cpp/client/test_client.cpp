@@ -171,6 +171,15 @@ TEST_F(client_test, refuses_a_name_that_is_too_long) {
     EXPECT_TRUE(refuses(bank.init(std::string(1025, 'a'), 1), "at most 1024 bytes"));
 }
 
+TEST(open, takes_the_names_of_keys_from_the_url) {
+    const std::string server = "memory://names-of-keys?timeout=120";
+    const auto shop = client::open(server + "&prefix=shop");
+    ASSERT_TRUE(shop->init("ann", 5));
+    EXPECT_EQ(*client::open(server, {.prefix = "shop"})->balance("ann"), 5);
+    EXPECT_EQ(*client::open(server + "&prefix=shop", {.prefix = "redislock"})->balance("ann"), std::nullopt);
+    EXPECT_EQ(*client::open(server + "&balance_key=shop:{{user}}:balance")->balance("ann"), 5);
+}
+
 TEST(open, refuses_invalid_settings) {
     const std::pair<client_settings, const char*> cases[] = {
         {{.prefix = "{a}"}, "prefix"},

@@ -48,6 +48,18 @@ TEST(options, change_stream_is_a_boolean) {
     EXPECT_EQ(url_error(start + std::string(1025, 'a')).code, errc::configuration);
 }
 
+TEST(options, names_of_keys_are_no_part_of_the_destination) {
+    const auto found = parse("redis://h?prefix=my%20shop&balance_key=b:{user}&stock_key=s:%7Bsku%7D");
+    EXPECT_EQ(found.prefix, "my shop");
+    EXPECT_EQ(found.balance_key, "b:{user}");
+    EXPECT_EQ(found.stock_key, "s:{sku}");
+    EXPECT_TRUE(found.destination() == parse("redis://h").destination());
+    EXPECT_EQ(parse("redis://h").prefix, std::nullopt);
+    EXPECT_EQ(parse("redis://h?prefix=").prefix, "");
+    for (const auto* value : {"a%0D", "a%20", "%20a", "%FF", "{a}", "a?db=1"})
+        EXPECT_EQ(url_error(std::string("redis://h?prefix=") + value).code, errc::configuration) << value;
+}
+
 TEST(options, history_limit_is_a_number_of_entries) {
     const std::string start = "redis://h?history_limit=";
     EXPECT_EQ(parse("redis://h").history_limit, std::nullopt);

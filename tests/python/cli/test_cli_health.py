@@ -135,7 +135,7 @@ def test_settings_that_cannot_be_read_are_named_without_a_warning(master, admin)
     admin.execute_command("ACL SETUSER app on >secret ~* +@all -config")
     url = master.url.replace("://", "://app:secret@")
     output = invoke("health", "--strict", "--url", url, code=OK).stdout
-    assert "to this user: aof-load-truncated, appendfsync\n" in output
+    assert "to this user: aof-load-truncated, appendfsync, no-appendfsync-on-rewrite\n" in output
     assert lacks_replicas(f"{url}?acks=1")
 
 

@@ -55,6 +55,7 @@ def test_report_of_each_backend(client, api_and_backend):
         ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "allkeys-lru"}, ["evicted"]),
         ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "volatile-ttl"}, ["evicted"]),
         ({**PERSISTENT, "appendfsync": "no"}, ["appendfsync is no"]),
+        ({**PERSISTENT, "no-appendfsync-on-rewrite": "yes"}, ["no-appendfsync-on-rewrite is yes"]),
         ({"save": "900 1"}, ["append-only"]),
         ({}, ["persistence"]),
     ],

@@ -121,6 +121,21 @@ def test_prefix_is_that_of_all_clients_and_printed(own_server, variables, expect
     assert balance_of(own_server, "load-test-lua", prefix=expected) == 10**9 - 3 * run.ok("withdraw_lua")
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("query", "variables", "key"),
+    [
+        ("prefix=url", {"REDISLOCK_PREFIX": "long"}, "url:{load-test-lua}:balance"),
+        ("prefix=url", {"KEY_PREFIX": "redislock"}, "redislock:{load-test-lua}:balance"),
+        ("balance_key=credit:{user}", {}, "credit:load-test-lua"),
+    ],
+)
+def test_url_names_the_keys(own_server, own_raw, query, variables, key):
+    run = run_locust(*ONLY_LUA, REDIS_CONN=f"{own_server.url}?{query}", **variables)
+    assert "consistency check: passed\n" in run.log
+    assert int(own_raw.get(key)) == 10**9 - 3 * run.ok("withdraw_lua")
+
+
 @in_one_and_two_processes
 def test_refusals_are_reported(server, user, processes):
     variables = {"REDIS_CONN": server.url, "USER_ID": user, "INIT_BALANCE": 100}

@@ -44,9 +44,9 @@ def run_with_worker(own_server, own_raw, tmp_path):
     file, log, port = tmp_path / "buyer.py", tmp_path / "worker.log", str(check_port(0))
     log.touch()
 
-    def run(code, accounts=None, **variables):
+    def run(code, accounts=None, more="", **variables):
         accounts = {"ann": START} if accounts is None else accounts
-        source = buyer("self.client.withdraw('ann', 3)", accounts, OWN_WRITES)
+        source = buyer("self.client.withdraw('ann', 3)", accounts, OWN_WRITES + more)
         file.write_text(source)
         command = ["-m", "locust", "-f", file, "--worker", "--master-port", port]
         Child(LOCUST, command, [log, log], **variables)
@@ -74,6 +74,13 @@ def test_worker_with_other_accounts_writes_nothing(
         run = run_with_worker(1, accounts, REDISLOCK_URL=url, REDISLOCK_PREFIX=prefix)
         assert (client.balance("ann"), client.balance("bob")) == (100, None)
     assert re.match("not possible: a worker uses redis://.*REDISLOCK_URL", run.check)
+
+
+def test_master_sends_its_default_prefix_with_the_arguments(run_with_worker, own_server):
+    declare = "import redislock.locust\n"
+    declare += "events.init_command_line_parser.add_listener(redislock.locust.add_arguments)\n"
+    run = run_with_worker(0, more=declare, REDISLOCK_URL=own_server.url, REDISLOCK_PREFIX="other")
+    assert run.check == "passed"
 
 
 def test_worker_without_a_server_fails_the_run(run_with_worker):

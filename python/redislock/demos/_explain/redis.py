@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from redislock import Client, ConfigurationError, Error, OutcomeUnknownError
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
-from redislock._base.options import DEFAULT_HISTORY, environment_prefix
+from redislock._base.options import DEFAULT_HISTORY, default_prefix, make_options, without_key_patterns
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock._probe import delete_keys
 from redislock._servers.resp import decode
@@ -69,7 +69,7 @@ def run(
         buyers: number of buyers, at most 26.
         lost_reply: lose the first reply to buyer A. With "repeat", A calls the script again. With
             "idempotency_key", each buyer has such a key. Only for the strategy lua.
-        prefix: key prefix, to which a random part is added.
+        prefix: key prefix, to which a random part is added. Default: that of `Client`.
         timeout: for each round trip, in seconds.
         on_interrupted: called with the race so far if Ctrl-C or an error ends it early, before the exception
             is raised.
@@ -86,10 +86,14 @@ def run(
     if lost_reply is not None and strategy != "lua":
         raise ValueError(f"lost_reply needs the strategy lua, not {strategy}")
     race = Race(strategy, balance, amount, name_buyers(buyers), lost_reply=lost_reply)
-    base = environment_prefix() if prefix is None else prefix
+    base = default_prefix(make_options(url, {})) if prefix is None else prefix
     working_prefix = f"{base}:explain-{secrets.token_hex(6)}"
     with Client(
-        url, prefix=working_prefix, timeout=timeout, change_stream=False, history_limit=DEFAULT_HISTORY
+        without_key_patterns(url),
+        prefix=working_prefix,
+        timeout=timeout,
+        change_stream=False,
+        history_limit=DEFAULT_HISTORY,
     ) as client:
         check_url(client.url)
         # This loads the script, and writes nothing, because the account does not exist yet.

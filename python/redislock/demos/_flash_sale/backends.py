@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 from redislock import Client, ConfigurationError, Error
 from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_AMOUNT, MAX_RETRIES
+from redislock._base.options import without_key_patterns
 from redislock._base.strategies import UNSAFE
 from redislock.demos._backends import InvalidOptionError
 from redislock.demos._flash_sale.model import OrderResult
@@ -227,7 +228,8 @@ def open_backend(sale: Sale) -> Iterator[Backend]:
             )
             yield SqlBackend(sale, database, _open_table(stack, sale.url, sale.timeout))
             return
-        connect = functools.partial(Client, sale.url, prefix=sale.key_prefix, max_connections=1000, **limits)
+        url = without_key_patterns(sale.url)
+        connect = functools.partial(Client, url, prefix=sale.key_prefix, max_connections=1000, **limits)
         client = seller = stack.enter_context(connect(change_stream=False))
         table = None
         if sale.delivery == "outbox":

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from redislock import BudgetName
 from redislock._base.extras import require_sql
-from redislock._base.options import environment_prefix
+from redislock._base.options import default_prefix, environment_prefix, make_options
 from redislock._base.strategies import is_sql_url
 from redislock.demos._backends import InvalidOptionError, check_strategy, is_sql
 
@@ -57,7 +57,7 @@ class Sale:
     url: str | None = None
     """The server that sells: Redis, or a database for SQL strategies. None: from the environment."""
     prefix: str | None = None
-    """The beginning of `key_prefix`. None: from the environment."""
+    """The beginning of `key_prefix`. None: from the URL or the environment."""
     sku: str = "flash-sale"
     stock: int = 10
     """Units for sale."""
@@ -95,7 +95,9 @@ class Sale:
 
         Otherwise its relay would move the changes of an application, or of another sale, to its database.
         """
-        start = environment_prefix() if self.prefix is None else self.prefix
+        start = self.prefix
+        if start is None:
+            start = environment_prefix() if self.on_sql else default_prefix(make_options(self.url, {}))
         return f"{start}:flash-sale:{quote(self.sku, safe='', errors='surrogatepass')}"
 
     @property

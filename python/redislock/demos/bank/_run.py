@@ -16,6 +16,7 @@ from redislock import ConfigurationError, CorruptBalanceError, Error, Result, Wr
 from redislock._base.clock import monotonic
 from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_RETRIES
+from redislock._base.options import without_key_patterns
 from redislock._base.strategies import UNSAFE
 from redislock.asyncio import Client
 from redislock.demos._backends import check_strategy, is_sql
@@ -201,7 +202,7 @@ async def _connect(
 ) -> AsyncIterator[_Bank]:
     options: dict[str, Any] = {"max_retries": MAX_RETRIES, "lock_wait": timeout, "timeout": timeout}
     if not is_sql(strategy, url):
-        async with Client(url, prefix=prefix, change_stream=False, **options) as redis:
+        async with Client(without_key_patterns(url), prefix=prefix, change_stream=False, **options) as redis:
             yield redis
     elif url is None:
         raise ConfigurationError(f"{strategy} needs a SQL database; pass its URL")
