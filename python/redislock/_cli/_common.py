@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn
 
 import typer
+from rich.cells import cell_len
 from rich.console import Console
 from rich.measure import Measurement
 
@@ -301,28 +302,33 @@ class _SafeConsole(Console):
 
 
 def make_console(*, stderr: bool = False) -> Console:
-    """Return a console without markup. It does not cut off or wrap lines in a file or pipe."""
-    console = _SafeConsole(stderr=stderr, markup=False, highlight=False)
+    """Return a console without markup or emoji codes. It does not cut or wrap lines in a file or pipe."""
+    console = _SafeConsole(stderr=stderr, markup=False, emoji=False, highlight=False)
     if not console.is_terminal:
         console.width = 1000
     return console
 
 
-def print_table(numbers: Iterable[str], texts: Iterable[str], rows: Iterable[Iterable[str]]) -> None:
-    """Print a table. Its first columns contain `numbers`, which are aligned to the right."""
-    from rich.table import Table
+def print_table(numbers: Sequence[str], texts: Sequence[str], rows: Iterable[Iterable[str]]) -> None:
+    """Print a table. Its first columns contain `numbers`, which are aligned to the right.
 
-    table = Table(box=None, pad_edge=False, header_style="bold")
-    for name in numbers:
-        table.add_column(name, justify="right", no_wrap=True)
-    for name in texts:
-        table.add_column(name, no_wrap=True)
-    for row in rows:
-        table.add_row(*map(printable, row))
-    console = Console(markup=False, highlight=False)
-    # Rich must not cut off lines: a narrow terminal wraps them.
-    console.width = max(console.width, natural_width(console, table))
-    console.print(table)
+    Nothing is cut off: a narrow terminal wraps the lines. Rich's tables are too slow for thousands of rows.
+    """
+    table = [[*numbers, *texts], *([*map(printable, row)] for row in rows)]
+    columns = [
+        _pad(column, str.rjust if index < len(numbers) else str.ljust)
+        for index, column in enumerate(zip(*table, strict=True))
+    ]
+    heading, *lines = ("  ".join(cells).rstrip() for cells in zip(*columns, strict=True))
+    make_console().print(heading, style="bold", soft_wrap=True)
+    typer.echo("\n".join(lines))
+
+
+def _pad(column: Sequence[str], justify: Callable[[str, int], str]) -> list[str]:
+    """Give all texts the same width on a terminal, where a character can take zero, one or two places."""
+    widths = [len(text) if text.isascii() else cell_len(text) for text in column]
+    widest = max(widths)
+    return [justify(text, len(text) + widest - width) for text, width in zip(column, widths, strict=True)]
 
 
 def natural_width(console: Console, table: Table) -> int:

@@ -164,7 +164,11 @@ def init(
     result = client.init(user, initial) if force else client.create(user, initial)
     if force or result.created:
         return show_result(result, f"{user} has {result.balance:,}")
-    return show_existing(result, f"{user} already has {result.balance:,}", "deposit", if_missing=if_missing)
+    advice = (
+        "To correct the balance, use `redislock deposit` or `redislock withdraw` with --memo. "
+        "--force overwrites it, and deletes the account's history"
+    )
+    return show_existing(result, f"{user} already has {result.balance:,}", advice, if_missing=if_missing)
 
 
 @app.command()
@@ -334,7 +338,11 @@ def refund(
     ]
     refunded = ", ".join(back) or "nothing was given back"
     lost = _list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
-    state = f"is {result.state}" if result.state else "does not exist"
+    state = (
+        f"is {result.state}"
+        if result.state
+        else "is unknown or too old: its result lasts only for idempotency_ttl"
+    )
     too_little = f"less is left of what {result.refused_by} has paid or received"
     if result.state == "refunded":
         too_little = f"{request_id} was refunded completely before"
@@ -403,11 +411,10 @@ def check_force(*, force: bool, if_missing: bool) -> None:
         invalid("--force", "overwrites what --if-missing keeps; pass only one of them")
 
 
-def show_existing(result: redislock.Result, text: str, add_command: str, *, if_missing: bool) -> Output:
+def show_existing(result: redislock.Result, text: str, advice: str, *, if_missing: bool) -> Output:
     """Return the output for an account or stock that already existed: a refusal, unless `if_missing`."""
     if if_missing:
         return show_result(result, text)
-    advice = f"To add to it, use `redislock {add_command}`. To overwrite it, pass --force"
     refusal = result.as_dict() | {"status": "exists"}
     return Output(refusal, text, error=f"{text}; nothing was changed. {advice}")
 

@@ -78,7 +78,8 @@ def set_level(
     if force or result.created:
         return show_result(result, f"{sku}: {result.balance:,} in stock")
     text = f"{sku} already has {result.balance:,} in stock"
-    return show_existing(result, text, "stock add", if_missing=if_missing)
+    advice = "To add to it, use `redislock stock add`. --force overwrites it, and deletes the stock's history"
+    return show_existing(result, text, advice, if_missing=if_missing)
 
 
 @app.command(cls=AmountCommand)

@@ -208,3 +208,20 @@ def test_missing_key_is_named_with_the_option_for_other_keys(cli, user, command,
     output = cli(*command.split(), code=REFUSED).output
     assert f"redislock:{{{user}}}:{kind}" in output
     assert output.index(f"--{kind}-key") < output.rindex("redislock ")  # before the advice to create it
+
+
+def test_refused_init_recommends_a_change_that_keeps_the_history(cli, user_has_10):
+    message = error_message(cli("init", "USER", "5"), REFUSED)
+    assert re.search("deposit.*withdraw.*--memo.*--force.*deletes.*history", message)
+
+
+def test_history_aligns_wide_and_combining_characters(cli, user_has_10):
+    for key in ("注文", "e\u0301abc", "abcd", "\x1b"):  # each takes four places
+        cli("withdraw", "USER", "1", "--idempotency-key", key, "--memo", "note", code=OK)
+    heading, *lines = cli("history", "USER").stdout.splitlines()
+    start = heading.index("idempotency key")
+    gap = " " * (heading.index("memo") - start - 4)
+    assert [line[start:] for line in lines] == [
+        f"{key}{gap}note" for key in (r"\x1b", "abcd", "e\u0301abc", "注文")
+    ]
+    assert lines[0].startswith("    -1        6  ")

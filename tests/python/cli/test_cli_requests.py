@@ -95,7 +95,7 @@ def test_refund(cli, application, user):
             f"partial: {user} got 20 back; {user}-bob no longer exists to get 5",
         ),
         ("m --idempotency-key c", REFUSED, "insufficient: m was refunded completely before"),
-        ("other --idempotency-key undo", REFUSED, f"missing: other of {user} does not exist"),
+        ("other --idempotency-key undo", REFUSED, f"missing: other of {user} is unknown or too old"),
     ]:
         check(cli("refund", "USER", *arguments.split()), code, expected)
     assert cli("balance", "USER").stdout == "100\n"
