@@ -42,9 +42,10 @@ def reset(transaction: Transaction, balances: Mapping[str, int]) -> Outcome:
     """Set balances, and clear their histories. The rows are locked in the same order as by a transfer."""
     if not balances:
         return Outcome("ok")
-    rows = [{"user_id": user, "balance": balances[user]} for user in sorted(balances)]
+    users = sorted(balances)
+    rows = [{"user_id": user, "balance": balances[user]} for user in users]
     versions = transaction.write(_CREATE_OR_REPLACE[transaction.dialect], rows).scalars().all()
-    _history.clear(transaction, balances)
+    _history.clear(transaction, users)
     return Outcome("ok", balances, created=all(version == 0 for version in versions))
 
 

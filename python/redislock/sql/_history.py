@@ -11,7 +11,7 @@ from redislock.sql._dialects import NOW_MS
 from redislock.sql._schema import history
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Sequence
 
     from redislock._core import HistoryEntry
     from redislock.sql._request import Request
@@ -22,6 +22,8 @@ _LONGEST_BY_DEFAULT: Final = 110
 """A client without a limit lets no history grow beyond this. So a longer one is that of another client."""
 _TRIM_INTERVAL: Final = 64
 """A history is trimmed to its limit whenever the version of its account is a multiple of this number."""
+_BATCH: Final = 1000
+"""Accounts in one DELETE. The databases limit the number of parameters."""
 
 _OF_ACCOUNT: Final = history.c.user_id == sa.bindparam("user")
 _ADD: Final = sa.insert(history).values(time_ms=NOW_MS)
@@ -31,8 +33,8 @@ _ADD_AND_FIND_OLDEST: Final = _ADD.returning(
 _READ: Final = (
     sa.select(history).where(_OF_ACCOUNT).order_by(history.c.version.desc()).limit(sa.bindparam("limit"))
 )
-_CLEAR: Final = sa.delete(history).where(_OF_ACCOUNT)
-_TRIM: Final = _CLEAR.where(history.c.version <= sa.bindparam("last_to_delete"))
+_CLEAR: Final = sa.delete(history).where(history.c.user_id.in_(sa.bindparam("users", expanding=True)))
+_TRIM: Final = sa.delete(history).where(_OF_ACCOUNT, history.c.version <= sa.bindparam("last_to_delete"))
 
 
 def add(transaction: Transaction, request: Request, user: str, balance: int, version: int) -> None:
@@ -70,6 +72,7 @@ def read(transaction: Transaction, user: str, limit: int) -> list[HistoryEntry]:
     ]
 
 
-def clear(transaction: Transaction, users: Iterable[str]) -> None:
+def clear(transaction: Transaction, users: Sequence[str]) -> None:
     """Delete all entries of these accounts."""
-    transaction.write(_CLEAR, [{"user": user} for user in users])
+    for start in range(0, len(users), _BATCH):
+        transaction.write(_CLEAR, {"users": users[start : start + _BATCH]})

@@ -117,6 +117,27 @@ def test_reset_sets_all_accounts_or_none(client, user):
     client.reset({})
 
 
+def test_reset_clears_histories_in_batches(client, user):
+    names = [f"{user}-{number:04}" for number in range(2001)]
+    with_history = [names[0], names[999], names[1000], names[-1], user]
+    for name in with_history:
+        client.init(name, 5)
+        client.deposit(name, 1)
+    deletions = []
+
+    def count(_connection, _cursor, statement, parameters, _context, is_many):
+        if statement.startswith("DELETE"):
+            deletions.append(len(parameters) if is_many else 1)
+
+    sa.event.listen(sa.Engine, "before_cursor_execute", count)
+    try:
+        client.reset(dict.fromkeys(names, 7))
+    finally:
+        sa.event.remove(sa.Engine, "before_cursor_execute", count)
+    assert sum(deletions) == 3
+    assert [len(client.history(name)) for name in with_history] == [0, 0, 0, 0, 1]
+
+
 def test_the_history_is_trimmed_to_its_limit(connect, user):
     client = connect(history_limit=5)
     client.init(user, 1000)
