@@ -82,6 +82,11 @@ WITH_4 = f"{USER}start = 4\n"
     ("text", "expected"),
     [
         ("[[user", "invalid TOML"),
+        pytest.param("user = " + "[" * 20_000, "nested too deeply", id="deep lists"),
+        pytest.param("user = " + "{a = " * 20_000, "nested too deeply", id="deep tables"),
+        pytest.param(
+            USER + "start" + ".a" * 1500 + " = 1", "nested too deeply|must be an integer", id="deep keys"
+        ),
         ("", r"list of \[\[user\]\] tables"),
         ("user = 3", r"list of \[\[user\]\] tables"),
         ("[[users]]\nname = 'a'", "unknown key users"),
@@ -114,6 +119,25 @@ WITH_4 = f"{USER}start = 4\n"
 def test_error_in_a_plan_file_is_described(plan_file, text, expected):
     with pytest.raises(ValueError, match=expected):
         read_plan(plan_file(text))
+
+
+def test_plan_file_may_begin_with_a_byte_order_mark(plan_file):
+    path = plan_file(f"\ufeff{WITH_4}deposits = [{{count = 1, amount = 2}}]")
+    assert read_plan(path) == Plan((PlannedUser("a", 4, (Batch(1, 2),)),))
+
+
+def test_plan_does_not_compare_each_name_with_each():
+    class Name(str):
+        __slots__ = ()
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            comparisons.append(other)
+            return super().__eq__(other)
+
+    comparisons = []
+    Plan(tuple(PlannedUser(Name(number), 0, (Batch(1, 1),)) for number in range(300)))
+    assert len(comparisons) < 3000
 
 
 # --- runs

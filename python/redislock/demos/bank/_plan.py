@@ -20,6 +20,7 @@ from __future__ import annotations
 import dataclasses
 import random
 import tomllib
+from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -110,18 +111,18 @@ class Plan:
     users: tuple[PlannedUser, ...]
 
     def __post_init__(self) -> None:
-        names = [user.name for user in self.users]
-        if duplicates := sorted({name for name in names if names.count(name) > 1}):
-            raise ValueError(f"duplicate user {duplicates[0]}")
-        received: dict[str | None, tuple[Batch, ...]] = dict.fromkeys(names, ())
+        names = Counter(user.name for user in self.users)
+        if duplicates := [name for name, count in names.items() if count > 1]:
+            raise ValueError(f"duplicate user {min(duplicates)}")
+        received: dict[str | None, list[Batch]] = {name: [] for name in names}
         for user in self.users:
             for transfer in user.transfers:
                 if transfer.to == user.name or transfer.to not in received:
                     raise ValueError(
                         f"user {user.name}: transfers must go to another user, not to {transfer.to}"
                     )
-                received[transfer.to] += (Batch(transfer.count, transfer.amount),)
-        users = tuple(dataclasses.replace(user, received=received[user.name]) for user in self.users)
+                received[transfer.to].append(Batch(transfer.count, transfer.amount))
+        users = tuple(dataclasses.replace(user, received=tuple(received[user.name])) for user in self.users)
         object.__setattr__(self, "users", users)  # the class is frozen
         if not 1 <= self.count <= MAX_OPERATIONS:
             raise ValueError(f"a plan must have 1 to {MAX_OPERATIONS:,} operations, not {self.count:,}")
@@ -186,11 +187,18 @@ def read_plan(path: str | os.PathLike[str]) -> Plan:
     Raises ValueError with one sentence if it is invalid, OSError if it cannot be read.
     """
     try:
-        found = tomllib.loads(Path(path).read_bytes().decode())
+        return _to_plan(tomllib.loads(Path(path).read_bytes().decode("utf-8-sig")))
     except UnicodeDecodeError:
         raise ValueError("not UTF-8 text") from None
     except tomllib.TOMLDecodeError as error:
         raise ValueError(f"invalid TOML: {error}") from None
+    except RecursionError:
+        raise ValueError(
+            "lists or tables are nested too deeply; a plan is a list of [[user]] tables"
+        ) from None
+
+
+def _to_plan(found: Mapping[str, Any]) -> Plan:
     _check_keys(found, ("user",), "a plan")
     users = found.get("user")
     if not isinstance(users, list) or not users or not all(isinstance(user, dict) for user in users):
