@@ -17,6 +17,12 @@ MAX_HISTORY: Final = 1_000_000
 MAX_NAME_LENGTH: Final = 1024
 """Of names and ids, in bytes."""
 
+MAX_LOCKED_NAMES: Final = 10_000
+"""Of one `multi_lock`. The server does nothing else while it acquires them."""
+
+MAX_VALUE_SIZE: Final = 2**26 - 32
+"""Of an entity or a result of `once`, in bytes. A reply has at most 64 MiB, including an etag or a token."""
+
 
 def is_integer(value: object) -> TypeGuard[SupportsIndex]:
     """Return whether an argument counts as an integer. NumPy's integers do; booleans do not."""

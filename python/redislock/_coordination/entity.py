@@ -74,6 +74,7 @@ class Entity(BaseEntity[T]):
             OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat
                 the call.
             ConcurrencyError: the etag is different. The exception has the latest etag and value.
+            ValueError: the encoded value has more than 64 MiB minus 32 bytes. Nothing was changed.
         """
         etag: str = self._check_write(self._run(self._put_operation(value, if_match, timeout)))
         return etag

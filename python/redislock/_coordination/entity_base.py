@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Literal, NamedTuple, Type
 
 from redislock._base.durations import to_seconds
 from redislock._base.errors import ConcurrencyError, WrongTypeError
+from redislock._base.limits import MAX_VALUE_SIZE
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.text import printable, uuid_as_text
 from redislock._locks.naming import check_retries
@@ -99,6 +100,11 @@ class BaseEntity(OnlyCopyable, Generic[T]):
     def _put_operation(self, value: T, if_match: IfMatch, timeout: Seconds | None) -> Operation:
         conditional, etag = _to_condition(if_match)
         stored = encode(value, self._codec)
+        if len(stored) > MAX_VALUE_SIZE:
+            raise ValueError(
+                f"value has {len(stored):,} bytes, but at most {MAX_VALUE_SIZE:,} can be read again; "
+                "store it elsewhere, and put its name into the entity"
+            )
         return self._core.entity_put(self._key, stored, conditional, etag, self._ttl, timeout)
 
     def _delete_operation(self, if_match: IfMatch, timeout: Seconds | None) -> Operation:

@@ -19,6 +19,7 @@ from redislock._base.errors import (
 )
 from redislock._base.fork import notice_fork
 from redislock._base.import_lock import import_lock
+from redislock._base.limits import MAX_VALUE_SIZE
 from redislock._base.log import cause_of_loss, logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._base.text import uuid_as_text
@@ -293,15 +294,23 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _encode_result(self, turn: OnceTurn[T]) -> bytes | None:
         """Return the result as it is stored. None if it cannot be: the work is then only marked as done."""
         try:
-            return self._encode(turn.result)
+            stored = self._encode(turn.result)
         except Exception as error:  # noqa: BLE001 - a codec may raise any exception
             _raise_if_interrupted(error, self._encode, turn.result)
             is_ours = self._codec is _default_codec() and type(error) is TypeError  # others can show values
             reason = str(error) if is_ours else f"{type(error).__name__} from the codec"
-            turn._unstorable = self._unstorable_error(reason, turn.result)
-            turn._unstorable.__cause__ = error
-            logger.warning("%s", str(turn._unstorable))  # an interrupted caller gets another exception
+            self._refuse_result(turn, reason, error)
             return None
+        if len(stored) > MAX_VALUE_SIZE:
+            reason = f"it has {len(stored):,} bytes, but at most {MAX_VALUE_SIZE:,} can be read again"
+            self._refuse_result(turn, f"{reason}; store it elsewhere, and return its name")
+            return None
+        return stored
+
+    def _refuse_result(self, turn: OnceTurn[T], reason: str, cause: Exception | None = None) -> None:
+        turn._unstorable = self._unstorable_error(reason, turn.result)
+        turn._unstorable.__cause__ = cause
+        logger.warning("%s", str(turn._unstorable))  # an interrupted caller gets another exception
 
     def _encode(self, result: T) -> bytes:
         stored = self._codec.dumps(result)

@@ -15,6 +15,7 @@ from redislock._base.client_parts import ClientParts
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, OutcomeUnknownError
 from redislock._base.generation import ASYNC
+from redislock._base.limits import MAX_LOCKED_NAMES
 from redislock._base.pauses import sleep
 from redislock._locks.async_lock import Lock, MultiLock, RWLock, Semaphore
 from redislock._locks.caller import for_caller
@@ -189,7 +190,7 @@ class LockFactory(ClientParts):
         """Return a lock that acquires several names together, or none of them.
 
         Args:
-            names: the names, in any order.
+            names: 1 to 10,000 names, in any order.
             options: as for `lock`.
         """
         checked = _check_options(LockFactory.multi_lock, options)
@@ -198,6 +199,11 @@ class LockFactory(ClientParts):
         names = tuple(names)
         if not names:
             raise ValueError("names must not be empty")
+        if len(names) > MAX_LOCKED_NAMES:
+            raise ValueError(
+                f"names must be at most {MAX_LOCKED_NAMES:,} names, not {len(names):,}, because more would "
+                "block the server; use one lock for a whole group of names"
+            )
         return MultiLock(self, names, checked)
 
     @with_options_of(lock)

@@ -194,3 +194,10 @@ async def test_try_lock_retries(rt, name):
     await rt.sleep(0.1)
     await rt.result(holder.release())
     assert await rt.join(task) is not None
+
+
+def test_multi_lock_has_at_most_10000_names(blocking_client):
+    names = [f"name-{number}" for number in range(10_001)]
+    with pytest.raises(ValueError, match=r"at most 10,000 .* not 10,001"):
+        blocking_client.multi_lock(iter(names))
+    assert len(blocking_client.multi_lock(names[1:]).name) == 10_000
