@@ -26,7 +26,7 @@ import gevent
 from gevent.event import Event
 from locust.stats import console_logger
 
-from redislock._base.text import align
+from redislock._base.text import align, brief_duration, printable
 from redislock.locust._check import Accounts, ConsistencyError, checked_classes
 from redislock.locust._records import Records
 from redislock.locust._results import CHECK, NOTE, REQUEST_TYPE, Results
@@ -42,6 +42,7 @@ logger = logging.getLogger("redislock.locust")
 
 END_TIMEOUT: Final = 10.0  # seconds for the end of a run, in addition to --stop-timeout
 _CALL_TIMEOUT: Final = 5.0  # seconds; the default of a client
+_LONG_SET_UP: Final = 1.0  # seconds; a longer one is logged
 
 
 class Run:
@@ -92,13 +93,27 @@ class Run:
         for location in {each._location(self.environment) for each in checked_classes(self.environment)}:
             console_logger.info("redislock: server %s", location)
             self._server = location.server
-        try:
-            self.accounts = Accounts(self.environment)
-        except ConsistencyError as error:
-            self.abort(str(error))
+        self._set_up_accounts()
         # Our rates and Locust's count from now.
         self.results = Results(self.environment)
         self.environment.stats.total.start_time = time.time()
+
+    def _set_up_accounts(self) -> None:
+        begin = time.monotonic()
+        try:
+            accounts = Accounts(self.environment)
+            if not self.is_stopping:  # otherwise no user can start, and there is nothing to check
+                self.accounts = accounts
+        except ConsistencyError as error:
+            self.abort(str(error))
+        finally:  # also if Locust kills this greenlet
+            if (duration := time.monotonic() - begin) > _LONG_SET_UP:
+                of_limit = " of --run-time" if self._has_time_limit else ""
+                logger.info("the set-up of the accounts has used %s%s", brief_duration(duration), of_limit)
+
+    @property
+    def _has_time_limit(self) -> bool:
+        return bool(getattr(self.environment.parsed_options, "run_time", None))
 
     def admits(self, user_class: type[CheckedUser]) -> bool:
         """Return whether a new user of this class may run."""
@@ -113,7 +128,7 @@ class Run:
         """Let the run fail, and stop it."""
         if self.conclusion:
             return
-        logger.error("%s", reason)
+        logger.error("%s", printable(reason))
         self._refuse_changes_after(0)
         self._conclude(f"not possible: {reason}")
         self._stop_after(reason)
@@ -179,7 +194,7 @@ class Run:
         if self.conclusion:
             return  # the run was aborted
         if self.accounts is None:
-            raise ConsistencyError("the run ended before its accounts were created")
+            raise ConsistencyError(self._describe_end_in_set_up())
         used = list(self.records.changes)  # also by refused calls
         unchecked = [account for account in used if account not in self.accounts]
         check = self.accounts.check(self.records) if self.accounts else None
@@ -195,6 +210,10 @@ class Run:
                 raise ConsistencyError("no call of self.client succeeded")
             self._conclude(check.summary + self._what_was_not_checked(unchecked), check)
 
+    def _describe_end_in_set_up(self) -> str:
+        advice = "; --run-time includes this set-up, so increase it" if self._has_time_limit else ""
+        return f"the run ended before its accounts were created, and no user started{advice}"
+
     def _what_was_not_checked(self, unchecked_accounts: list[str]) -> str:
         """Return the text that follows "passed". It is empty if the check has covered everything."""
         notes = []
@@ -207,7 +226,7 @@ class Run:
         return f", but {', and '.join(notes)}" if notes else ""
 
     def _conclude(self, conclusion: str, check: Consistency | None = None) -> None:
-        self.conclusion, self.check = conclusion, check
+        self.conclusion, self.check = printable(conclusion), check  # it can contain names
         if not check:
             self.failed = True
             self.set_exit_code()
@@ -235,7 +254,9 @@ class Run:
     def exit(self, exit_code: int) -> None:
         """Print the results. If a run has failed, do not let Locust exit with 0."""
         if self.running and not self.conclusion:
-            self._conclude("not possible: Locust ended before the check")
+            is_set_up = self.accounts is not None  # a master that quits before has no event `test_stop`
+            reason = "Locust ended before the check" if is_set_up else self._describe_end_in_set_up()
+            self._conclude(f"not possible: {reason}")
         self._print_results()
         if (
             self.failed and not exit_code

@@ -114,3 +114,38 @@ def test_timeout_of_gevent_in_the_method_ends_the_run(run_task, tmp_path):
     accounts = "gevent.with_timeout(0.01, time.sleep, 60)"
     run = run_task(WITHDRAW, "--logfile", tmp_path / "log", accounts=accounts, until=False, code=1)
     assert run.check == "not possible: Buyer.accounts has failed; see the log"
+
+
+@pytest.mark.ci
+def test_long_set_up_is_logged(run_task):
+    run = run_task(WITHDRAW, accounts=f"gevent.sleep(1.1) or {{'ann': {START}}}", more="import gevent")
+    assert run.check == "passed"
+    assert re.search(r"set-up of the accounts .* \d+(\.\d)? s", run.log)
+
+
+@pytest.mark.ci
+@in_one_and_two_processes
+def test_run_time_is_named_if_the_set_up_uses_it_up(run_task, processes):
+    accounts = f"gevent.sleep(60) or {{'ann': {START}}}"
+    run = run_task(
+        WITHDRAW, "-t", "2", *processes, accounts=accounts, more="import gevent", until=False, code=1
+    )
+    assert re.search("no user .*--run-time", run.check)
+
+
+@pytest.mark.parametrize(
+    "task", ["self.client.delete(NAME)", "self.client.withdraw(NAME + '2', 1)", "steal(self)"]
+)
+def test_failed_check_escapes_names(run_task, task):
+    more = r"""
+        import redislock
+        NAME = "ann\x1b[2J\nx"
+
+        def steal(user):
+            user.client.withdraw(NAME, 1)
+            with redislock.Client() as unrecorded:
+                unrecorded.withdraw(NAME, 1)
+    """
+    run = run_task(f"self.client.balance(NAME); {task}", accounts=f"{{NAME: {START}}}", more=more, code=1)
+    assert r"ann\x1b[2J\nx" in run.check
+    assert "\x1b" not in run.log
