@@ -268,6 +268,11 @@ def test_growth_runs_all_calls_of_its_saved_result(bench):
     assert list(map(list, measured.values())) == list(map(list, saved.values()))
 
 
+def test_large_inputs_runs_all_its_calls(bench, tmp_path):
+    seconds = bench("large_inputs").measure(f"sqlite:///{tmp_path}/accounts.db", 2)
+    assert seconds.keys() >= {"history", "history --json", "balance", "SQL reset", "read_plan"}
+
+
 def test_rebuild_measures_the_figures_of_its_saved_result(bench, tmp_path):
     rebuild = bench("rebuild")
     saved = json.loads(rebuild.RESULT.read_bytes())["write"]
