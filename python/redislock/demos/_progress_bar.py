@@ -29,7 +29,7 @@ def show_progress(count: int, unit: str, *, err: bool) -> Iterator[Callable[[Pro
         yield _line_printer(count, unit, err=err)
         return
     width = min(40, console.width // 5)
-    text = TextColumn("{task.fields[text]}")
+    text = TextColumn("{task.fields[text]}", markup=False)
     with Bars(BarColumn(width), text, console=console, transient=True) as bars:
         task = bars.add_task("", total=count, text="")
 

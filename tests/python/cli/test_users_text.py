@@ -5,6 +5,8 @@ from shared.processes.command_line import OK
 
 import redislock
 from redislock._cli._common import make_console
+from redislock.demos._progress import Progress
+from redislock.demos._progress_bar import show_progress
 
 TEXT = "order:100:[bold]:smile:[/x]"
 
@@ -32,3 +34,11 @@ def test_names_of_locks(cli, application, user):
 def test_console_of_health_compare_and_explain(capsys):
     make_console().print(f"{TEXT}\x1b")
     assert capsys.readouterr().out == f"{TEXT}\\x1b\n"
+
+
+def test_error_in_the_progress_bar_of_demonstrations(capsys, monkeypatch):
+    for name, value in (("FORCE_COLOR", "1"), ("TERM", "xterm"), ("COLUMNS", "200")):
+        monkeypatch.setenv(name, value)
+    with show_progress(2, "orders", err=False) as update:
+        update(Progress(done=1, elapsed=1.0, error=TEXT))
+    assert TEXT in capsys.readouterr().out
