@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+import redis
 from shared.processes.command_line import OK, error_message, invoke
 
 import redislock
@@ -86,6 +87,12 @@ def test_invalid_value_is_refused_and_not_repeated(monkeypatch, query, cause):
     message = error_message(invoke("balance", "ann", "--url", f"memory://?{query}"))
     assert "--url" in message
     assert "SECRET" not in message + str(caught.value)
+
+
+@pytest.mark.parametrize("option", KEYS.split("&"))
+def test_redis_py_refuses_them_as_documented(server, option):
+    with redis.Redis.from_url(f"{server.url}?{option}") as client, pytest.raises(TypeError):
+        client.ping()
 
 
 # ---- load tests and demonstrations
