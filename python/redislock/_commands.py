@@ -16,7 +16,7 @@ import typer
 from typer.core import TyperCommand
 
 from redislock._base.log import silence
-from redislock._cli import accounts, audit, rebuild, relay, server, stock
+from redislock._cli import accounts, audit, rebuild, record, relay, server, stock
 from redislock._cli._group import (
     PIPE_CLOSED,
     Command,
@@ -55,7 +55,7 @@ app = typer.Typer(
 _PANELS: Final = {
     "Compare and demonstrate": (compare, explain_command, bank, flash_sale),
     "Accounts and stock": (accounts,),
-    "Database": (relay, audit, rebuild),
+    "Database": (relay, record, audit, rebuild),
     "Locks": (locks, unlock),
     "Servers": (server,),
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "accounts/listing.hpp"
+#include "accounts/recording.hpp"
 #include "accounts/rule.hpp"
 #include "bindings/budgets_factory.hpp"
 #include "bindings/value_type.hpp"
@@ -108,6 +109,11 @@ public:
     operation_ptr expire(const py::object& user, std::int64_t expires_at_ms, const py::object& timeout,
                          const py::dict& overrides) const {
         return make(timeout, accounts::expire, settings_with(overrides), keys_of(user), expires_at_ms);
+    }
+
+    operation_ptr record_balance(const py::object& user) const {
+        if (!client().stream) throw py::value_error("recording needs a client with change_stream");
+        return make(py::none(), accounts::record_balance, settings_, keys_of(user));
     }
 
     operation_ptr remove(const py::object& user, const py::object& timeout, const py::dict& overrides) const {
@@ -258,6 +264,8 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              overrides, "Create an account. If it exists, overwrite its balance.")
         .def("expire", &accounts_factory::expire, "user"_a, "expires_at_ms"_a, timeout, overrides,
              "Change when an account expires; 0: never.")
+        .def("record_balance", &accounts_factory::record_balance, "user"_a,
+             "Append the balance and the expiry to the change stream, and change nothing else.")
         .def("delete", &accounts_factory::remove, "user"_a, timeout, overrides,
              "Delete the balance, the history and open reservations.")
         .def("reset_quota", &accounts_factory::reset_quota, "quota"_a, timeout,

@@ -22,8 +22,8 @@ from redislock._cli._common import (
     option,
 )
 from redislock._cli._group import OK, REFUSED, print_text
-from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, progress_bar, show_time, time_option
-from redislock._relay.stream import Stream
+from redislock._cli._in_flight import open_calls
+from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, show_time, time_option
 
 if TYPE_CHECKING:
     from redislock._relay.audit import Difference, Report
@@ -81,19 +81,17 @@ def audit(
     for entry in accept or ():
         if not _ENTRY.fullmatch(entry):
             invalid("--accept", f"{entry!r} is not the name of an entry; copy the whole name from the report")
-    keys = {"balance_key": balance_key, "stock_key": stock_key}
+    options = {"balance_key": balance_key, "stock_key": stock_key, "change_stream": False, "acks": 0}
     with (
-        open_client(url, prefix, timeout, change_stream=False, acks=0, **keys) as client,
+        open_client(url, prefix, timeout, **options) as client,
         open_table(client, database, timeout, failure="the audit is not possible") as table,
-        progress_bar() as show_progress,
+        open_calls(url, prefix, timeout, **options) as calls,
     ):
         from redislock._relay.audit import Audit
 
-        source = Stream(client)
-        job = Audit(client, source, table, wait=wait, show_progress=show_progress)
-        report = job.run(since or 0, set(accept or ()))
+        report = Audit(client, calls, table, wait=wait).run(since or 0, set(accept or ()))
     code = REFUSED if report.differences else OK
-    Output(_to_json(report, source.key), lambda: _print(report), code=code).print(as_json=as_json)
+    Output(_to_json(report), lambda: _print(report), code=code).print(as_json=as_json)
 
 
 def _fields(difference: Difference) -> dict[str, Any]:
@@ -118,9 +116,9 @@ def _fields(difference: Difference) -> dict[str, Any]:
     }
 
 
-def _to_json(report: Report, stream: str) -> dict[str, Any]:
+def _to_json(report: Report) -> dict[str, Any]:
     return {
-        "stream": stream,
+        "stream": report.stream,
         "began_at": show_time(report.began_at),
         "compared": report.compared,
         "differences": list(map(_fields, report.differences)),

@@ -25,7 +25,8 @@ from redislock._cli._common import (
     option,
 )
 from redislock._cli._group import print_error, print_text
-from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, progress_bar, show_time, time_option
+from redislock._cli._in_flight import open_calls
+from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, show_time, time_option
 
 if TYPE_CHECKING:
     from redislock._relay.rebuild import Note, Plan, Rebuild, Value
@@ -78,15 +79,15 @@ def rebuild(
             "--before",
             f"{show_time(before)} is in the future; name a time before the loss, with its time zone",
         )
-    keys = {"balance_key": balance_key, "stock_key": stock_key}
+    options = {"balance_key": balance_key, "stock_key": stock_key, "change_stream": True}
     with (
-        open_client(url, prefix, timeout, change_stream=True, **keys) as client,
+        open_client(url, prefix, timeout, **options) as client,
         open_table(client, database, timeout, failure="the rebuild has failed") as table,
-        progress_bar() as show_progress,
+        open_calls(url, prefix, timeout, **options) as calls,
     ):
         from redislock._relay.rebuild import Rebuild, UnknownEntryError
 
-        job = Rebuild(client, table, wait=wait, show_progress=show_progress)
+        job = Rebuild(client, calls, table, wait=wait)
         if write:
             job.wait_for_relay()
         try:

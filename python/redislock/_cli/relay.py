@@ -147,10 +147,15 @@ def check_server_and_database(client: redislock.Client, database: str | None) ->
     """Return --database. End the command if it or the extra `sql` is missing, or for memory://."""
     if database is None:
         raise UsageError("missing option '--database': a URL, e.g. sqlite:///bank.db")
-    if client.url.startswith("memory:"):
-        invalid("--url", "must be a Redis server; the data of memory:// exists only in its own process")
+    check_server(client)
     require_sql()
     return database
+
+
+def check_server(client: redislock.Client) -> None:
+    """End the command for memory://."""
+    if client.url.startswith("memory:"):
+        invalid("--url", "must be a Redis server; the data of memory:// exists only in its own process")
 
 
 def _open_relay(client: redislock.Client, database: str | None, **options: Any) -> Relay:

@@ -5,22 +5,19 @@ from __future__ import annotations
 import time
 
 import redislock
-from redislock._relay.stream import Stream
+import redislock.asyncio
+from redislock import _core
 
 
-class AdvancingStream(Stream):
-    """A stream whose last ids can be raised."""
+async def advance(client: redislock.asyncio.Client, part: str, entry_id: str) -> None:
+    """Let the later entries of a part of the stream have greater ids than this one.
 
-    def advance(self, part: str, entry_id: str) -> None:
-        """Let the part's later entries have greater ids than this one.
-
-        It adds an entry without an account, which the relay deletes without a row.
-        """
-        milliseconds, number = map(int, entry_id.split("-"))
-        try:
-            self._command(
-                "XADD", part, f"{milliseconds}-{number + 1}", "at", str(time.time_ns() // 1_000_000)
-            )
-        except redislock.ServerError as error:
-            if "equal or smaller" not in str(error):  # then the part already has a greater id
-                raise
+    It adds an entry without an account, which the relay deletes without a row.
+    """
+    milliseconds, number = map(int, entry_id.split("-"))
+    words = ("XADD", part, f"{milliseconds}-{number + 1}", "at", str(time.time_ns() // 1_000_000))
+    try:
+        await client._run(_core.Probe(client._options).command(words), acks=0)
+    except redislock.ServerError as error:
+        if "equal or smaller" not in str(error):  # then the part already has a greater id
+            raise

@@ -15,6 +15,7 @@ On a cluster, ids grow only within a part of the stream. So each account has the
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
@@ -24,17 +25,17 @@ from redislock._relay.entries import to_sortable
 from redislock._relay.repetitions import Repetitions
 from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
+from redislock._relay.stream import Position, Stream
 from redislock._relay.totals import Gap, Name, Row, State, total_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping
 
     from redislock._relay.database import Database
-    from redislock._relay.stream import Position, Stream
+    from redislock._relay.in_flight import InFlight
 
 T = TypeVar("T")
 
-_BATCH: Final = 200  # accounts that share two readings of the position
 _MAX_RESERVATIONS: Final = 999  # `Client.reservations` reads so many at one moment
 _PAUSE: Final = 0.05  # seconds
 _CLUSTER_PAUSE: Final = 0.5  # seconds between two readings of the positions of many parts
@@ -61,6 +62,7 @@ class Difference(NamedTuple):
 class Report(NamedTuple):
     """The result of an audit."""
 
+    stream: str
     began_at: int
     """The time of the server before any account was read, in milliseconds since 1970."""
     compared: int
@@ -83,28 +85,19 @@ class Audit:
     """Compares one stream's accounts once. It changes no total.
 
     Args:
-        client: reads the accounts. It must not have a change stream.
-        stream: the stream to check.
-        database: has its table.
+        client: lists the accounts. Its prefix names the stream to check.
+        calls: reads the accounts and the stream. Its client must not have a change stream.
+        database: has the table of changes.
         wait: seconds to wait for a relay that makes no progress, and for a failover.
-        show_progress: is called with the name of a step, and with how much of it is done.
     """
 
-    def __init__(
-        self,
-        client: redislock.Client,
-        stream: Stream,
-        database: Database,
-        *,
-        wait: float,
-        show_progress: Callable[[str, int, int], None],
-    ) -> None:
+    def __init__(self, client: redislock.Client, calls: InFlight, database: Database, *, wait: float) -> None:
         self._client = client
-        self._stream = stream
-        self._rows = Rows(database, stream.key, show_progress)
+        self._calls = calls
+        self._stream = Stream(client, calls)
+        self._rows = Rows(database, self._stream.key, calls.show_progress)
         self._repetitions = Repetitions(self._rows)
         self._wait = wait
-        self._show_progress = show_progress
         self._states: dict[Name, State] = {}
         self._gaps: defaultdict[Name, list[Gap]] = defaultdict(list)
         self._newest_ids: dict[Name, str] = {}  # of the rows that were read
@@ -139,7 +132,10 @@ class Audit:
         differences += self._list_gaps(since)
         differences += self._list_repetitions(accepted)
         differences.sort(key=lambda difference: difference.name)
-        return Report(began_at, len(names) - len(self._not_compared), differences, self._not_compared)
+        compared = len(names) - len(self._not_compared)
+        return Report(
+            self._stream.key, began_at, compared, differences, dict(sorted(self._not_compared.items()))
+        )
 
     # ---- The table
 
@@ -178,23 +174,24 @@ class Audit:
 
     def _read_accounts(self, names: Collection[Name]) -> dict[Name, _Reading]:
         readings: dict[Name, _Reading] = {}
-        ordered = sorted(names)
-        for start in range(0, len(ordered), _BATCH):
-            batch = ordered[start : start + _BATCH]
-            readings |= self._retry(lambda: self._read_batch(batch))  # noqa: B023 - called at once
-            self._show_progress("reading Redis", start + len(batch), len(ordered))
+        for batch in self._calls.batches("reading Redis", sorted(names)):
+            readings |= self._retry(functools.partial(self._read_batch, batch))
         return readings
 
     def _read_batch(self, names: Collection[Name]) -> dict[Name, _Reading]:
         parts = self._find_parts(names)
-        before, totals = self._stream.positions(parts.values()), {}
-        for name in parts:
+        totals: dict[Name, int | None] = {}
+
+        async def read(name: Name) -> None:
             try:
-                totals[name] = self._read_total(name)
+                totals[name] = await self._read_total(name)
             except (redislock.CorruptBalanceError, redislock.WrongTypeError):
                 self._unreadable.add(name)
             except ValueError as error:
                 self._not_compared[name] = str(error)
+
+        before = self._stream.positions(parts.values())
+        self._calls.together(read, parts)
         after = self._stream.positions(parts.values())
         return {
             name: _Reading(totals[name], part, before[part], after[part])
@@ -203,16 +200,17 @@ class Audit:
         }
 
     def _find_parts(self, names: Collection[Name]) -> dict[Name, str]:
-        parts = {}
+        client, parts = self._calls.client, {}
         for name in names:
             try:
-                parts[name] = self._stream.part_of(self._client.keys(name.budget(self._client))["balance"])
+                parts[name] = self._stream.part_of(client.keys(name.budget(client))["balance"])
             except ValueError as error:  # the table has an invalid name
                 self._not_compared[name] = str(error)
         return parts
 
-    def _read_total(self, name: Name) -> int | None:
-        found = self._client.reservations(name.budget(self._client))
+    async def _read_total(self, name: Name) -> int | None:
+        client = self._calls.client
+        found = await client.reservations(name.budget(client))
         if found.balance is not None and len(found.open) > _MAX_RESERVATIONS:
             raise ValueError("it has 1,000 or more reservations")
         return total_of(found)
@@ -236,7 +234,7 @@ class Audit:
                 raise redislock.Error(
                     f"no relay has copied a change for {self._wait:g} s; redislock health may tell why"
                 )
-            self._show_progress("waiting for the relay", 0, 0)
+            self._calls.show_progress("waiting for the relay", 0, 0)
             time.sleep(_CLUSTER_PAUSE if self._stream.is_on_cluster else _PAUSE)
 
     def _retry(self, read: Callable[[], T]) -> T:

@@ -17,27 +17,24 @@ from __future__ import annotations
 import dataclasses
 import time
 from collections import defaultdict
-from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 import redislock
 from redislock._base.durations import from_milliseconds
-from redislock._relay.advancing_stream import AdvancingStream
+from redislock._relay.advancing_stream import advance
 from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
+from redislock._relay.stream import Stream
 from redislock._relay.totals import REBUILD_MEMO, Gap, Name, Row, State, total_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
+    from collections.abc import Collection, Mapping
 
     from redislock._relay.database import Database
+    from redislock._relay.in_flight import InFlight
+    from redislock.asyncio import Stock
 
-T = TypeVar("T")
-R = TypeVar("R")
-
-_THREADS: Final = 32
-_PORTION: Final = 200  # accounts that are given to the threads at once
 _EXPIRY_TOLERANCE: Final = timedelta(seconds=1)  # the application's user computes the time from PTTL
 _PLACEHOLDER_LIFETIME: Final = timedelta(seconds=5)
 _PAUSE: Final = 0.05  # seconds
@@ -219,25 +216,18 @@ class Rebuild:
     """Plans and writes the totals, with the rights of the application's user.
 
     Args:
-        client: reads and writes the accounts. It must have the change stream.
+        client: its prefix names the stream.
+        calls: reads and writes the accounts. Its client must have the change stream.
         database: has the table of changes.
         wait: seconds to wait for the relay each time.
-        show_progress: is called with the name of a step, and with how much of it is done.
     """
 
-    def __init__(
-        self,
-        client: redislock.Client,
-        database: Database,
-        *,
-        wait: float,
-        show_progress: Callable[[str, int, int], None],
-    ) -> None:
-        self._client = client
+    def __init__(self, client: redislock.Client, calls: InFlight, database: Database, *, wait: float) -> None:
+        self._calls = calls
+        self._client = calls.client
         self._wait = wait
-        self._stream = AdvancingStream(client)
-        self._rows = Rows(database, self._stream.key, show_progress)
-        self._show_progress = show_progress
+        self._stream = Stream(client, calls)
+        self._rows = Rows(database, self._stream.key, calls.show_progress)
 
     def wait_for_relay(self) -> None:
         """Wait until the stream is empty. Raise `redislock.Error` if this takes too long."""
@@ -248,7 +238,7 @@ class Rebuild:
                     f"the stream is not empty after {self._wait:g} s (entries: {count:,}); "
                     "stop the application, and start a relay or increase --wait"
                 )
-            self._show_progress("waiting for the relay", 0, 0)
+            self._calls.show_progress("waiting for the relay", 0, 0)
             time.sleep(_PAUSE)
 
     def _count_uncopied(self) -> int:
@@ -256,15 +246,6 @@ class Rebuild:
 
     def _count_rows(self, memo: str) -> RowCounts:
         return RowCounts(all=self._rows.count(), own=self._rows.count(account_changes.c.memo == memo))
-
-    def _for_each(self, title: str, function: Callable[[T], R], items: Sequence[T]) -> list[R]:
-        """Call a function concurrently. An error or Ctrl-C ends this within the present portion."""
-        results: list[R] = []
-        with ThreadPoolExecutor(_THREADS) as threads:
-            for start in range(0, len(items), _PORTION):
-                self._show_progress(title, start, len(items))
-                results += threads.map(function, items[start : start + _PORTION])
-        return results
 
     # ---- The plan
 
@@ -280,7 +261,7 @@ class Rebuild:
         if unknown := set(skip) - {note.row.entry for note in replay.notes}:
             raise UnknownEntryError(min(unknown))
         accounts = replay.accounts
-        steps = self._for_each(
+        steps = self._calls.for_each(
             "reading Redis", lambda name: self._make_step(name, accounts[name]), sorted(accounts)
         )
         return Plan(memo, replay.notes, replay.holes, steps, uncopied, row_counts, replay.last_ids)
@@ -297,11 +278,11 @@ class Rebuild:
                 replay.add_early(row)
         return replay
 
-    def _make_step(self, name: Name, account: _Account) -> Step:
+    async def _make_step(self, name: Name, account: _Account) -> Step:
         now = time.time_ns() // 1_000_000
         planned = _to_value(account.planned, now)
         try:
-            in_redis = self._read(name)
+            in_redis = await self._read(name)
         except (redislock.CorruptBalanceError, redislock.WrongTypeError):
             in_redis = Value("unknown")
         except redislock.Error:
@@ -312,11 +293,13 @@ class Rebuild:
             return Step(name, "by_hand", planned, in_redis)
         return Step(name, account.choose_action(in_redis, now), planned, in_redis)
 
-    def _read(self, name: Name) -> Value:
+    async def _read(self, name: Name) -> Value:
         """The application is stopped, so several pages of reservations also give the exact total."""
         budget = name.budget(self._client)
-        total = total_of(self._client.reservations(budget))
-        return Value("missing") if total is None else Value("exists", total, self._client.expires_at(budget))
+        total = total_of(await self._client.reservations(budget))
+        if total is None:
+            return Value("missing")
+        return Value("exists", total, await self._client.expires_at(budget))
 
     # ---- Writing
 
@@ -332,7 +315,7 @@ class Rebuild:
             self.wait_for_relay()  # with `acks`, it waits until the replicas have the new ids
             return
         first, *others = plan.writes
-        written = self._write_step(first, plan.memo)
+        written = self._write_steps([first], plan.memo)
         try:  # before a wrong table can change further accounts
             self._check_table(plan, written)
         except redislock.Error as error:
@@ -341,7 +324,7 @@ class Rebuild:
                 f"which you must check by hand after the repetition, because {error}"
             ) from error
         if others:
-            written += sum(self._for_each("writing", lambda step: self._write_step(step, plan.memo), others))
+            written += self._write_steps(others, plan.memo)
             self._check_table(plan, written)
 
     def _advance_stream(self, last_ids: Mapping[Name, str]) -> None:
@@ -351,8 +334,8 @@ class Rebuild:
             part = self._part_of(name)
             greatest[part] = max(entry_id, greatest.get(part, ""))
         try:
-            self._for_each(
-                "preparing the stream", lambda part: self._stream.advance(part, greatest[part]), [*greatest]
+            self._calls.for_each(
+                "preparing the stream", lambda part: advance(self._client, part, greatest[part]), [*greatest]
             )
         except redislock.Error as error:
             raise redislock.Error(
@@ -380,34 +363,37 @@ class Rebuild:
                 "stop the application, with all its workers"
             )
 
-    def _write_step(self, step: Step, memo: str) -> int:
+    def _write_steps(self, steps: list[Step], memo: str) -> int:
+        return sum(self._calls.for_each("writing", lambda step: self._write_step(step, memo), steps))
+
+    async def _write_step(self, step: Step, memo: str) -> int:
         """Write one account, and return the number of rows that this adds to the table."""
         budget, planned = step.name.budget(self._client), step.planned
         try:
-            if planned.total is not None and self._init(budget, planned.total, planned.expires_at, memo):
+            if planned.total is not None and await self._init(
+                budget, planned.total, planned.expires_at, memo
+            ):
                 return 1
-            return self._end(budget, memo)
+            return await self._end(budget, memo)
         except redislock.Error as error:
             raise redislock.Error(
                 f"it has stopped at the {step.name.kind} {step.name.account} ({error}); correct the cause"
             ) from error
 
-    def _end(self, budget: str | redislock.Stock, memo: str) -> int:
+    async def _end(self, budget: str | Stock, memo: str) -> int:
         """End an account in Redis and in the table, and return the number of rows."""
-        if self._delete(budget, memo):
+        if await self._delete(budget, memo):
             return 1
         # `delete` writes a row only if the account exists. If the rebuild is interrupted between the next two
         # calls, the account expires before the application starts.
         placeholder_end = datetime.now(UTC) + _PLACEHOLDER_LIFETIME
-        return sum([self._init(budget, 0, placeholder_end, memo), self._delete(budget, memo)])
+        return sum([await self._init(budget, 0, placeholder_end, memo), await self._delete(budget, memo)])
 
-    def _init(
-        self, budget: str | redislock.Stock, total: int, expires_at: datetime | None, memo: str
-    ) -> bool:
-        return _was_written(self._client.init(budget, total, expires_at=expires_at, memo=memo))
+    async def _init(self, budget: str | Stock, total: int, expires_at: datetime | None, memo: str) -> bool:
+        return _was_written(await self._client.init(budget, total, expires_at=expires_at, memo=memo))
 
-    def _delete(self, budget: str | redislock.Stock, memo: str) -> bool:
-        return _was_written(self._client.delete(budget, memo=memo))
+    async def _delete(self, budget: str | Stock, memo: str) -> bool:
+        return _was_written(await self._client.delete(budget, memo=memo))
 
 
 def _was_written(result: redislock.Result) -> bool:

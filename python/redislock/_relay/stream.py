@@ -16,6 +16,8 @@ from redislock._relay.entries import Entry, parse_entry, to_sortable
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
+    from redislock._relay.in_flight import InFlight
+
 T = TypeVar("T")
 
 # Milliseconds without a report until a relay counts as stopped.
@@ -51,11 +53,12 @@ class Stream:
     """The change stream with a client's prefix, and the reports of its relays.
 
     If the server is a cluster, but the URL does not say so, the methods raise `ConfigurationError`, except
-    `is_used`.
+    `is_used`. With `calls`, all requests use its connections, and so reach the same servers as its calls.
     """
 
-    def __init__(self, client: redislock.Client) -> None:
+    def __init__(self, client: redislock.Client, calls: InFlight | None = None) -> None:
         self.client = client
+        self._run_operation = client._run if calls is None else calls.run_operation
         self.is_on_cluster = client._options.is_cluster
         self._keys = _core.StreamKeys(client._prefix, has_parts=self.is_on_cluster)
         self.key = self._keys.name
@@ -196,13 +199,13 @@ class Stream:
         return self._run(self._make.count(command, keys), keys)
 
     def _run(self, operation: Any, keys: Sequence[str], acks: int = 0) -> Answers[Any]:
-        replies, error = self.client._run(operation, acks=acks)
+        replies, error = self._run_operation(operation, acks=acks)
         if error and not isinstance(error, redislock.Error):  # the keys are in different slots
             raise redislock.ConfigurationError(_core.WRONG_SCHEME_ADVICE)
         return Answers({keys[index]: reply for index, reply in replies.items()}, error)
 
     def _command(self, *words: str) -> Any:
-        return self.client._run(_core.Probe(self.client._options).command(words), acks=0)
+        return self._run_operation(_core.Probe(self.client._options).command(words), acks=0)
 
 
 def _missing_replicas(error: redislock.NotReplicatedError) -> str:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 if TYPE_CHECKING:
     import redislock
+    import redislock.asyncio
 
 REBUILD_MEMO: Final = "redislock:rebuild:{}"
 """The memo of the rows that a rebuild writes, with its `--before`."""
@@ -27,7 +28,7 @@ class Name(NamedTuple):
     kind: str
     account: str
 
-    def budget(self, client: redislock.Client) -> str | redislock.Stock:
+    def budget(self, client: redislock.asyncio.Client) -> str | redislock.asyncio.Stock:
         """Return it as an argument for the client's methods."""
         return client.stock(self.account) if self.kind == "stock" else self.account
 
@@ -96,7 +97,7 @@ class Gap(NamedTuple):
 
 
 class State(NamedTuple):
-    """An account after one of its rows. The view `account_totals` of the guide follows the same rules."""
+    """An account after one of its rows. The view `account_totals` of support.md follows the same rules."""
 
     total: int | None = None
     """None if no row has had a balance."""

@@ -35,8 +35,8 @@ end
 
 -- A stock is an account with the name 'SKU~stock'. A quota is an account for each period, named 'NAME~KIND~BEGIN~END' (ms).
 -- It begins at 0, and its floor is -limit. A quota need not have periods. The limit of a buyer is a quota, too.
--- Some scripts add fields to an account: `paid` and `refunded` (see `read_payments`); `is_replaced` (`init` and `delete`) or
--- `has_new_expiry` (`expire`), with the new `expires_at`.
+-- Some scripts add fields to an account: `paid` and `refunded` (see `read_payments`); `is_replaced` (`init` and `delete`),
+-- `has_new_expiry` (`expire`) or `is_recorded` (record_balance.lua), with `expires_at`.
 local function read_account(request, name, floor)
   local first = request.used_keys + 1
   request.used_keys = first + (request.id and 3 or 2)

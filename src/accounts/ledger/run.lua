@@ -4,6 +4,7 @@
 --   from_record    decides with the record alone; returns the result, or nil if the balances are needed
 --   from_balances  decides otherwise; returns the result
 --   only_reads     true: do not save
+--   keeps_accounts true: save only the entry of the change stream, and do not return expired reservations
 -- The functions that decide never call Redis. They change the accounts, and set `request.new_record`.
 -- include ledger/apply_writes
 -- include ledger/fields
@@ -31,13 +32,14 @@ local function load_decide_save(request, operation)
   local result = operation.from_record and operation.from_record(request)
   if not result then
     load_balances(request)
-    if request.is_unfinished then  -- the client sends the same request again
+    if request.is_unfinished and not operation.keeps_accounts then  -- the client sends the same request again
       save(request, {status = 'retry_later'})  -- only returns the expired reservations; this result is not sent
       return {ok = 'more'}
     end
     result = operation.from_balances(request)
     check_overflow(request)
   end
+  if operation.keeps_accounts then return save_only_stream_entry(request, result) end
   return operation.only_reads and encode(result) or save(request, result)
 end
 

@@ -139,6 +139,12 @@ local function save_stream_entry(request)
 end
 
 -- Returns the reply.
+local function save_only_stream_entry(request, result)
+  save_stream_entry(request)
+  return apply_writes(request.writes) or encode(result)
+end
+
+-- Returns the reply.
 local function save(request, result)
   for _, account in ipairs(request.accounts) do save_account(request, account) end
   local record = request.new_record and encode(request.new_record)

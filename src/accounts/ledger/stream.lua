@@ -20,7 +20,7 @@ end
 -- Quotas do not appear. Neither do reservations, because they do not change the total.
 local function describe_change(request, account, entry)
   local is_changed = account.added ~= 0 or account.has_new_expiry or account.is_replaced and (account.existed or account.balance)
-  if not is_changed or account.is_quota then return end
+  if not (is_changed or account.is_recorded) or account.is_quota then return end
   local user, kind = percent_decode(string.match(account.name, '^[^~]*')), account.kind and percent_decode(account.kind)
   local buyer = kind == 'stock' and buyer_of(request, account)
   local fields = {'user', user, 'amount', digits(account.added), 'balance', known_balance(account), 'kind', kind or false,

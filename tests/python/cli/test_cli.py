@@ -97,7 +97,7 @@ def test_version():
 COMMANDS = {
     "Compare and demonstrate": ["compare", "explain", "bank", "flash-sale"],
     "Accounts and stock": ["init", "balance", "deposit", "withdraw", "history", "refund", "outcome", "stock"],
-    "Database": ["relay", "audit", "rebuild"],
+    "Database": ["relay", "record", "audit", "rebuild"],
     "Locks": ["locks", "unlock"],
     "Servers": ["serve", "health"],
 }

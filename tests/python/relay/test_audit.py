@@ -17,6 +17,7 @@ from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, invoke
 from shared.relay.random_calls import RandomCalls, after
 from shared.relay.relay_steps import (
     before_next,
+    before_next_call,
     execute,
     finish,
     make_backup,
@@ -140,7 +141,7 @@ def test_account_that_expires_or_changes_while_it_is_read(bank, audit, monkeypat
         bank.withdraw("bob", 1)
         wait_until(lambda: bank.balance("ann") is None)
 
-    before_next(monkeypatch, redislock.Client, "reservations", change)
+    before_next_call(monkeypatch, "reservations", change)
     assert audit() == []
 
 

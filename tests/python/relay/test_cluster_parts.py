@@ -12,7 +12,7 @@ from redis.crc import key_slot
 from shared.cluster.server_changes import pause, resume
 from shared.processes import programs
 from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, invoke
-from shared.relay.relay_steps import before_next, changes, finish, on_both_databases
+from shared.relay.relay_steps import before_next, before_next_call, changes, finish, on_both_databases
 from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
@@ -149,7 +149,7 @@ def test_audit_reads_new_rows_of_a_part_whose_ids_are_behind(
         bank.withdraw("bob", 10)
         before_next(monkeypatch, Audit, "_wait_for_relay", pay_and_copy)
 
-    before_next(monkeypatch, redislock.Client, "reservations", pay)
+    before_next_call(monkeypatch, "reservations", pay)
     compare, found = Audit._compare, []  # the second comparison would hide a mistake of the first
     monkeypatch.setattr(Audit, "_compare", lambda *arguments: found.extend(compare(*arguments)) or [])
     assert " 2 compared" in cli("audit", "--database", database).stdout

@@ -6,6 +6,7 @@ import shlex
 from collections import Counter
 
 from shared.examples import changes_guide as guide
+from shared.processes.command_line import REFUSED
 from shared.relay.random_calls import RandomCalls, after
 from shared.relay.rebuilds import now, state
 from shared.relay.relay_steps import STREAM, changes, execute, finish, on_both_databases
@@ -74,7 +75,7 @@ def test_queries_do_not_need_unique_ids(bank, relay, database):
         ]
         past_totals = [guide.past_total(database, at) for at in times[::20]]
         guide.delete_old_rows(database, times[len(times) // 2])
-        execute(database, guide.DELETE_PERSON)
+        guide.delete_person(database)
         assert all(views)
         assert any(past_totals)
         return views, past_totals, Counter(changes(database, "digest, n, balance"))
@@ -114,14 +115,14 @@ def test_sample_rows_and_index(bank, relay, database):
 
 
 @on_both_databases
-def test_existing_balances_are_recorded(bank, without_stream, relay, raw, rebuild):
+def test_existing_balances_are_recorded(bank, without_stream, relay, raw, rebuild, cli):
     without_stream.init("ann", 100)
     without_stream.init("coupon", 5, expires_at=after(3600))
     without_stream.stock("tee").set(3)
     without_stream.init("reserving", 50)
     without_stream.reserve("reserving", 20, "job", hold=600)
     expected = state(bank, ["ann", "coupon", bank.stock("tee")])
-    guide.function("record_balances")(bank, ["tee"])
+    assert "account reserving: it has a reservation" in cli("record", "--stock", "tee", code=REFUSED)
     assert state(bank, expected) == expected
     finish(relay)
     raw.flushall()
@@ -180,7 +181,7 @@ def test_deleting_a_person_keeps_a_stock_of_the_same_name(bank, relay, database)
     bank.init("ann", 100)
     bank.stock("ann").set(3)
     finish(relay)
-    execute(database, guide.DELETE_PERSON)
+    guide.delete_person(database)
     assert guide.totals(database) == {("stock", "ann"): 3}
 
 

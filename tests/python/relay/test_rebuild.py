@@ -345,11 +345,11 @@ def test_plan_shows_both_totals_and_writes_nothing(history, bank, raw, database)
 
 
 def test_balances_are_recorded_again_after_the_table_has_lost_rows(
-    history, bank, raw, database, rebuild, audit
+    history, bank, raw, database, rebuild, audit, cli
 ):
     history("|; init 100; deposit 20")
     execute(database, "DELETE FROM redislock_account_changes WHERE action = 'deposit'")
-    guide.function("record_balances")(bank, [])
+    cli("record")
     recorded_at = now()
     assert audit("--since", recorded_at) == []
     assert rebuild(recorded_at) == {}

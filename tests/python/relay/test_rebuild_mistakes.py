@@ -1,5 +1,6 @@
 """An operator learns of each mistake in a rebuild, and a repetition with right arguments repairs it."""
 
+import asyncio
 import random
 import re
 import shlex
@@ -15,8 +16,10 @@ from shared.relay.rebuilds import now, run, state
 from shared.relay.relay_steps import changes, execute, make_backup, on_postgres, restore
 from shared.servers.sql_query import query
 from shared.suite.matrix import LONG, choose_seed
+from shared.timing.waiting import in_background
 
 import redislock
+import redislock.asyncio
 
 HISTORIES = 100 if LONG else 4
 
@@ -63,13 +66,14 @@ def lose(operator, raw):
 @pytest.fixture
 def before_init(monkeypatch):
     """Maps accounts to functions. Each is called once, just before the rebuild overwrites its account."""
-    actions, init = {}, redislock.Client.init
+    actions, init = {}, redislock.asyncio.Client.init
 
     def init_later(client, budget, *arguments, **options):
-        actions.pop(budget, lambda: None)()
+        if budget in actions:
+            in_background(actions.pop(budget)).result()  # a blocking client must not run in the event loop
         return init(client, budget, *arguments, **options)
 
-    monkeypatch.setattr(redislock.Client, "init", init_later)
+    monkeypatch.setattr(redislock.asyncio.Client, "init", init_later)
     return actions
 
 
@@ -203,13 +207,18 @@ def test_interrupted_run_that_has_overwritten_a_deposit(operator, lose, before_i
     operator.audit(OK)
 
 
-def test_accounts_are_written_concurrently(operator, lose, before_init, bank):
+def test_accounts_are_written_concurrently(operator, lose, bank, monkeypatch):
     names = [f"user-{number}" for number in range(9)]
     create_all(bank, names, 100)
     before_loss = lose()
-    together = threading.Barrier(len(names) - 1, timeout=30)
-    for name in names[1:]:
-        before_init[name] = together.wait
+    together, init = asyncio.Barrier(len(names) - 1), redislock.asyncio.Client.init
+
+    async def init_together(client, budget, *arguments, **options):
+        if budget != names[0]:
+            await asyncio.wait_for(together.wait(), 30)
+        return await init(client, budget, *arguments, **options)
+
+    monkeypatch.setattr(redislock.asyncio.Client, "init", init_together)
     operator.rebuild(before_loss)
     assert set(balances(bank, names)) == {100}
 

@@ -1,4 +1,4 @@
-"""Run the queries and functions of docs/how-to/changes.md."""
+"""Run the queries and functions of changes.md, support.md and existing-balances.md in docs/how-to."""
 
 from shared.examples.acl_rules import DOCS
 from shared.examples.procedures import blocks
@@ -7,7 +7,10 @@ from shared.servers.sql_query import query
 
 PAGE = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
 EXPORT_RELAY_URL, EXPORT_APPLICATION_URL, AUDIT, REBUILD = blocks(PAGE, "sh")
-CREATE_INDEX, CREATE_VIEW, PAST_TOTAL, DELETE_OLD_ROWS, DELETE_PERSON = blocks(PAGE, "sql")
+CREATE_INDEX, DELETE_OLD_ROWS = blocks(PAGE, "sql")
+SUPPORT = (DOCS / "how-to" / "support.md").read_text(encoding="utf-8")
+STATEMENT, PAST_TOTAL, CREATE_VIEW, ANONYMIZE, DELETE_ROWS = blocks(SUPPORT, "sql")
+MOVING = (DOCS / "how-to" / "existing-balances.md").read_text(encoding="utf-8")
 EXAMPLE_TIME = "1798070400000"
 
 # Finds holes without the code of `redislock audit`.
@@ -25,7 +28,7 @@ SELECT account, unexplained FROM steps WHERE unexplained <> 0 AND action NOT IN 
 
 def function(name):
     names = {"__name__": __name__}
-    exec("\n".join(blocks(PAGE, "python")), names)
+    exec("\n".join(blocks(SUPPORT + MOVING, "python")), names)
     return names[name]
 
 
@@ -50,6 +53,15 @@ def holes(database):
 
 def delete_old_rows(database, before):
     execute(database, *DELETE_OLD_ROWS.replace(EXAMPLE_TIME, str(before)).split(";"))
+
+
+def anonymize(database):
+    execute(database, *ANONYMIZE.split(";"))
+
+
+def delete_person(database):
+    anonymize(database)
+    execute(database, DELETE_ROWS)
 
 
 def total_on_redis(client, budget):

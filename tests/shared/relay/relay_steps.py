@@ -5,6 +5,9 @@ import sqlite3
 
 import pytest
 from shared.servers.sql_query import query
+from shared.timing.waiting import in_background
+
+import redislock.asyncio
 
 STREAM = "redislock:changes"
 
@@ -64,6 +67,11 @@ def before_next(monkeypatch, owner, method, action):
         return original(*arguments, **options)
 
     monkeypatch.setattr(owner, method, delayed)
+
+
+def before_next_call(monkeypatch, method, action):
+    """The same for a method of the asyncio client. A blocking client must not run in its event loop."""
+    before_next(monkeypatch, redislock.asyncio.Client, method, lambda: in_background(action).result())
 
 
 def make_backup(raw):
