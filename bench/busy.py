@@ -27,11 +27,12 @@ DELAY: Final = 0.0002
 """The seconds that are at least added to each round trip."""
 
 
-class _DelayingProxy(Proxy):
+class DelayingProxy(Proxy):
     """Delays the requests of any client. The load generator's option `rtt` delays only its own."""
 
-    def __init__(self, port: int, core: int | None) -> None:
+    def __init__(self, port: int, core: int | None = None, delay: float = DELAY) -> None:
         self._core = core
+        self._delay = delay
         super().__init__((HOST, port))
 
     def read_requests(self, client: Stream, server: Stream) -> None:
@@ -46,7 +47,7 @@ class _DelayingProxy(Proxy):
                 if not (data := source.recv(65536)):
                     return
                 if source is client.socket:
-                    delayed.append((time.monotonic() + DELAY, data))
+                    delayed.append((time.monotonic() + self._delay, data))
                 else:
                     client.socket.sendall(data)
             while delayed and delayed[0][0] <= time.monotonic():
@@ -64,7 +65,7 @@ def busy_machine(job: Job, server_core: int | None) -> Iterator[Job]:
     """Start the computing processes and the proxy. Return the same job with the URL of the proxy."""
     assert job.port is not None
     compute = f"import os\nwhile os.getppid() == {os.getpid()}: sum(range(100_000))"  # ends with the runner
-    with _DelayingProxy(job.port, server_core) as proxy, contextlib.ExitStack() as stack:
+    with DelayingProxy(job.port, server_core) as proxy, contextlib.ExitStack() as stack:
         for _ in range(PROCESSES):
             # It stays in the client's session, because Linux may divide a core among sessions first.
             process = stack.enter_context(subprocess.Popen([sys.executable, "-c", compute]))
