@@ -281,6 +281,14 @@ def test_rebuild_measures_the_figures_of_its_saved_result(bench, tmp_path):
     assert f"{saved['accounts']:,} accounts in {saved['seconds']:.0f} seconds" in guide
 
 
+def test_many_accounts_measures_the_figures_of_the_page(bench):
+    many_accounts = bench("many_accounts")
+    small, large = json.loads(many_accounts.RESULT.read_bytes())["seconds"].values()
+    page = (TOP / "docs" / "reference" / "benchmarks.md").read_text(encoding="utf-8")
+    for command in many_accounts.measure(10):
+        assert f"| `{command}` | {small[command]} s | {large[command]} s |" in page
+
+
 def test_the_table_of_growth_shows_the_saved_result(bench):
     growth = bench("growth")
     saved = json.loads(growth.RESULT.read_text(encoding="utf-8"))
