@@ -13,7 +13,7 @@ import redislock
 
 EXPORT_URL, RECORD = blocks(guide.MOVING, "sh")
 ACL_PATTERNS, OUTPUT = blocks(guide.MOVING, "text")
-PARAMETERS = shlex.split(EXPORT_URL)[1].partition("?")[2]
+PARAMETERS = shlex.split(EXPORT_URL)[1].partition("?")[2].replace("acks=1", "acks=0")  # no replica here
 
 
 @pytest.fixture
