@@ -18,6 +18,8 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import sqlite
 
 import redislock
+from redislock.sql._errors import failures_of_hosts
+from redislock.sql._standby import require_confirmation
 from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 
 if TYPE_CHECKING:
@@ -30,6 +32,7 @@ _BEGIN: Final = """
 BEGIN ISOLATION LEVEL READ COMMITTED;
 SET LOCAL application_name = 'redislock relay';
 SET LOCAL lock_timeout = '1s';
+SET LOCAL client_min_messages = warning;
 SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
 """
 _BEGIN_READ_ONLY: Final = """
@@ -160,7 +163,8 @@ class Database:
         with self._connect() as connection:
             self._begin(connection, writes=True)
             yield connection
-            connection.commit()
+            with require_confirmation(connection, "check the standby"):
+                connection.commit()
 
     @contextlib.contextmanager
     def beside_table(self, *, defines: bool = False) -> Iterator[sa.Connection]:
@@ -246,6 +250,8 @@ class Database:
 
     def _explain(self, error: Exception) -> redislock.Error:
         reason, _, _ = str(error).strip().partition("\n")  # further lines can contain the data of rows
+        if isinstance(error, psycopg.OperationalError) and error.sqlstate is None:  # while connecting
+            reason = "; ".join(failures_of_hosts(str(error))) or reason
         if isinstance(error, psycopg.errors.LockNotAvailable):
             if not self._only_reads:
                 with contextlib.suppress(sa.exc.DBAPIError), self._engine.connect() as connection:

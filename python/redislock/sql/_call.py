@@ -29,6 +29,7 @@ from redislock.sql._database import check_process_of
 from redislock.sql._errors import CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT, STATEMENT_TIMEOUT, RefusedError
 from redislock.sql._migration import has_tables, missing_tables
 from redislock.sql._request import Outcome
+from redislock.sql._standby import require_confirmation
 from redislock.sql._strategies import VersionChangedError
 from redislock.sql._transactions import Limits, OwnTransaction, Savepoint, TransactionEndedError
 
@@ -50,6 +51,10 @@ _LONGEST_RECONNECT_PAUSE: Final = 1.0
 _ROLLED_BACK: Final = (*CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT)  # a COMMIT with these errors applied nothing
 _ENDS: Final = ("commit", "rollback", "release_savepoint", "rollback_savepoint")  # events of SQLAlchemy
 _POLL_INTERVAL: Final = 0.005  # seconds
+_IF_UNKNOWN: Final = (
+    "with an idempotency_key, repeat the call or use outcome(); "
+    "without one, check the balance and the history"
+)
 
 calls_in_progress: Final[dict[object, Call[Any]]] = {}
 """For each connection or session of the application, the call that uses it now. Shared by all clients."""
@@ -232,7 +237,8 @@ class Call(Generic[T]):
         if not self.remaining:
             raise self.give_up()
         self._is_committing = True
-        transaction.commit()
+        with require_confirmation(transaction.connection, _IF_UNKNOWN):
+            transaction.commit()
 
     def _to_error(self, error: sa.exc.DBAPIError) -> Error:
         """Return the exception for a statement that the database has refused or ended."""
@@ -316,6 +322,6 @@ def _wait_for_call(connection: sa.Connection, *_: object) -> None:
 
 def _unknown(reason: str) -> OutcomeUnknownError:
     return OutcomeUnknownError(
-        f"the commit was sent but no reply arrived, so it may or may not have been applied ({reason}); with "
-        "an idempotency_key, repeat the call or use outcome(); without one, check the balance and the history"
+        f"the commit was sent but no reply arrived, so it may or may not have been applied ({reason}); "
+        f"{_IF_UNKNOWN}"
     )

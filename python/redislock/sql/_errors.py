@@ -56,7 +56,12 @@ def reason_of(error: DBAPIError) -> str:
 
 def _reasons_of_hosts(error: DBAPIError) -> list[str]:
     """Return why each host has refused a connection, in the order of the attempts."""
-    return list(map(_without_address, _FAILURE_OF_HOST.findall(str(error.orig)))) or [reason_of(error)]
+    return list(map(_without_address, failures_of_hosts(str(error.orig)))) or [reason_of(error)]
+
+
+def failures_of_hosts(message: str) -> list[str]:
+    """Return a line for each host, if psycopg's message says that it could not connect to several."""
+    return _FAILURE_OF_HOST.findall(message)
 
 
 def _without_address(line: str) -> str:

@@ -4,10 +4,7 @@ A request first claims its key: it inserts the row for its result. The primary k
 the same key wait until the first transaction has ended. If that one was committed, the second request reads
 the stored result. If it was rolled back, the second request gets the key.
 
-A result can be visible although the synchronous standby lacks it: a cancellation or a restart ends only the
-commit's wait for the standby. So whoever finds a result locks its row, and commits. PostgreSQL logs the lock,
-and this commit waits until the standby has all of the log. The commit of a caller's transaction also waits
-for a lock whose savepoint was rolled back.
+Whoever finds a result locks its row, so that the commit waits for a synchronous standby, see `_standby`.
 """
 
 from __future__ import annotations
@@ -22,6 +19,7 @@ from redislock._base.errors import IdempotencyMismatchError
 from redislock.sql._dialects import INSERT, NOW_MS
 from redislock.sql._request import FoundOutcome, Outcome, to_changes, to_operation
 from redislock.sql._schema import requests
+from redislock.sql._standby import RowLock
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -67,11 +65,7 @@ _STORE: Final = (
 _READ: Final = sa.select(requests).where(_HAS_KEY)
 _READ_UNLESS_EXPIRED: Final = _READ.where(~_HAS_EXPIRED)
 _DELETE: Final = sa.delete(requests).where(_HAS_KEY)
-# FOR KEY SHARE: a stronger lock would wait for the lock of a replay.
-_LOCK: Final = _READ_UNLESS_EXPIRED.with_for_update(read=True, key_share=True)
-_HAS_PRIVILEGE: Final = sa.func.has_any_column_privilege(sa.column("tableoid"), "UPDATE", type_=sa.Boolean)
-_IS_WRITABLE: Final = sa.func.current_setting("transaction_read_only") == "off"
-_MAY_LOCK: Final = sa.select(_HAS_PRIVILEGE & _IS_WRITABLE).select_from(requests).where(_HAS_KEY)
+_LOCK: Final = RowLock(requests, _HAS_KEY)
 _SOME_EXPIRED: Final = (
     sa.select(*requests.primary_key)
     .where(
@@ -143,11 +137,5 @@ def find(transaction: Transaction, user: str, key: str) -> FoundOutcome | None:
         row = transaction.read(_READ, {"user": other, "key": key}).one_or_none()
         if row is not None and row.operation == stored.operation:
             balances[other] = row.balance
-    waits = transaction.can_wait_for_standby and _lock_if_allowed(transaction, user, key)
+    waits = transaction.can_wait_for_standby and _LOCK.acquire(transaction, {"user": user, "key": key})
     return FoundOutcome(stored.status, balances, replayed=True, waits_for_standby=waits, changes=changes)
-
-
-def _lock_if_allowed(transaction: Transaction, user: str, key: str) -> bool:
-    """Lock a stored result, and return whether this has worked. A read-only user or server cannot lock."""
-    row = {"user": user, "key": key}
-    return bool(transaction.read(_MAY_LOCK, row).scalar() and transaction.write(_LOCK, row).one_or_none())

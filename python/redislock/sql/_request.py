@@ -63,13 +63,16 @@ class Outcome:
     """Whether this transaction has stored the outcome for an idempotency key."""
     replayed: bool = False
     """Whether an earlier transaction has stored it."""
+    only_locked: bool = False
+    """Whether the call has only locked a row. A caller's transaction must not keep it: it could deadlock."""
     waits_for_standby: bool = False
-    """Whether this transaction has locked the stored outcome, so that its commit waits for the standby."""
+    """Whether this transaction has locked a row, so that its commit waits for the standby."""
 
     @property
     def needs_commit(self) -> bool:
         """Whether the transaction has written something that must remain, or must wait for the standby."""
-        return self.stored or self.waits_for_standby or (self.status == "ok" and not self.replayed)
+        has_changed = self.status == "ok" and not self.replayed and not self.only_locked
+        return has_changed or self.stored or self.waits_for_standby
 
 
 @dataclasses.dataclass(frozen=True)

@@ -126,6 +126,7 @@ class OwnTransaction(Transaction):
             command = "BEGIN" if self._has_sent_begin else "SET TRANSACTION"
             self.connection.exec_driver_sql(
                 f"{command} ISOLATION LEVEL {self._isolation}; "
+                "SET LOCAL client_min_messages = warning; "  # for `_standby.require_confirmation`
                 f"SET LOCAL lock_timeout = {_milliseconds(self._limits.lock)}; "
                 f"SET LOCAL statement_timeout = {_milliseconds(self._limits.statement)}; "
                 f"SET LOCAL idle_in_transaction_session_timeout = {_milliseconds(self._limits.idle)}"

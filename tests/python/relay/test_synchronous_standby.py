@@ -4,7 +4,7 @@ import pytest
 from shared.relay.relay_steps import STREAM, add_role, changes, execute, finish
 from shared.servers.sql_query import query
 from shared.servers.standby import start_primary_and_standby
-from shared.timing.waiting import wait_until
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 
@@ -54,6 +54,32 @@ def test_entry_stays_if_the_primary_restarts_without_its_standby(servers, make_r
     primary.kill()
     execute(standby.url, "SELECT pg_promote()")
     assert (raw.xlen(STREAM), changes(standby.url, "amount")) == (0, [(100,)])
+
+
+def test_entry_stays_if_somebody_cancels_the_wait_for_the_standby(servers, make_relay, bank, raw):
+    primary, standby = servers
+    relay = make_relay(database=f"{primary.url}&options=-cclient_min_messages%3Derror", timeout=60)
+    finish(relay)
+    standby.kill()
+    bank.init("ann", 100)
+    cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    for _ in range(2):  # the second step skips the row
+        step = in_background(relay.step)
+        wait_until(lambda: query(primary.url, cancel))
+        with pytest.raises(redislock.Error, match="standby was cancelled"):
+            step.result(60)
+    assert raw.xlen(STREAM) == 1
+    standby.start()
+    assert relay.drain(30), relay.error
+
+
+def test_error_names_the_reason_of_each_host(servers, make_relay):
+    primary, standby = servers
+    execute(primary.url, "CREATE USER shop CONNECTION LIMIT 0")
+    standby.kill()
+    both = primary.url.replace("&port=5432", f",{standby.data}&port=5432,5432")
+    with pytest.raises(redislock.ConnectionError, match="too many connections"):
+        make_relay(database=both.replace("postgres@", "shop@")).step()
 
 
 def test_stream_gets_no_id_that_the_standby_lacks(servers, make_relay, ann_has_100):

@@ -33,13 +33,23 @@ def count_waiting(primary):
 
 
 @pytest.fixture
-def payment_only_on_primary(servers):
-    primary, standby, _ = servers
+def synchronous(servers):
+    primary, _, _ = servers
     execute(primary.url, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
     wait_until(lambda: query(primary.url, "SELECT sync_state FROM pg_stat_replication") == [("sync",)])
+
+
+@pytest.fixture
+def standby_is_down(servers, synchronous):
+    primary, standby, _ = servers
     primary.kill()  # after a start, all its processes certainly know the setting
     standby.kill()
     primary.start()
+
+
+@pytest.fixture
+def payment_only_on_primary(servers, standby_is_down):
+    primary, _, _ = servers
     with contextlib.closing(SQL_ADAPTERS["asyncio"](primary.url, timeout=30)) as client:
         assert client.balance("ann") == 100
         with pytest.raises(redislock.OutcomeUnknownError):
@@ -87,7 +97,48 @@ def test_result_stays_unknown_while_the_standby_is_down(servers, payment_only_on
             wait_until(lambda: not count_waiting(primary))
 
 
-def test_outcome_works_where_it_cannot_lock(servers):
+def cancel_wait(primary, call):
+    """Start a call, and end its wait for the standby, as an administrator can. Return its future."""
+    answer = in_background(call)
+    wait_until(lambda: answer.done() or query(primary.url, f"SELECT pg_cancel_backend(pid) {WAITING}"))
+    return answer
+
+
+@pytest.mark.parametrize("api", ["threads", "asyncio"])
+def test_cancelled_wait_confirms_neither_a_call_nor_its_repetition(servers, standby_is_down, api):
+    primary, _, _ = servers
+    without_warnings = f"{primary.url}&options=-cclient_min_messages%3Derror"
+    with contextlib.closing(SQL_ADAPTERS[api](without_warnings, timeout=60)) as client:
+        for call in (lambda: repeat(client), lambda: client.create("bob", 5), lambda: client.delete("ann")):
+            for _ in range(2):
+                with pytest.raises(redislock.OutcomeUnknownError, match="standby was cancelled"):
+                    cancel_wait(primary, call).result(60)
+    assert query(primary.url, "SELECT user_id, balance FROM redislock_accounts") == [("bob", 5)]
+
+
+def test_callers_commit_waits_after_a_repeated_create_or_delete(servers, standby_is_down):
+    primary, _, _ = servers
+    with sql.connect(primary.url, timeout=60) as client:
+        for call, user in ((client.create, "ann"), (client.delete, "bob")):
+            with client.engine.connect() as connection:
+                assert not call(user, connection=connection).created
+                commit = in_background(connection.commit)
+                wait_until(lambda commit=commit: commit.done() or count_waiting(primary))
+                assert query(primary.url, f"SELECT pg_cancel_backend(pid) {WAITING}") == [(True,)]
+                commit.result(60)
+
+
+def test_repeated_create_keeps_no_lock_and_needs_no_further_right(servers, synchronous):
+    primary, _, _ = servers
+    with sql.connect(primary.url, timeout=30) as client, client.engine.begin() as connection:
+        assert client.create("ann", connection=connection).balance == 100
+        assert client.withdraw_for_update("ann", 1).balance == 99
+    execute(primary.url, "GRANT INSERT, DELETE ON redislock_accounts TO reader")
+    with sql.connect(primary.url.replace("postgres@", "reader@"), timeout=30) as client:
+        assert (client.create("ann").balance, client.delete("bob").status) == (99, "missing")
+
+
+def test_outcome_works_where_it_cannot_lock(servers, synchronous):
     primary, standby, _ = servers
     with sql.connect(primary.url, timeout=30) as client:
         assert repeat(client)
