@@ -44,6 +44,7 @@ SET LOCAL lock_timeout = '{:g}s'
 # keeps its locks. So later attempts fail at the lock, instead of leaving more and more waiting processes.
 _WRITE_SOMETHING: Final = """
 DO $$ BEGIN
+  IF current_setting('synchronous_standby_names') = '' THEN RETURN; END IF;
   UPDATE redislock_database SET id = id;
   IF NOT FOUND THEN RAISE no_data_found; END IF;
 EXCEPTION WHEN undefined_table OR insufficient_privilege OR no_data_found THEN
@@ -66,6 +67,10 @@ _IS_WORKING: Final = """
 SELECT 1 FROM pg_stat_activity
 WHERE pid = %s AND state = 'active' AND coalesce(wait_event_type, '') NOT IN ('Client', 'IPC')
 """
+
+
+class ReadOnlyError(redislock.ServerError):
+    """The database accepts no writes at present, for example because it is a standby."""
 
 
 class _Connection(psycopg.Connection[Any]):
@@ -259,7 +264,9 @@ class Database:
         elif "database is locked" not in reason:
             if isinstance(error, psycopg.OperationalError | sqlite3.OperationalError):
                 return redislock.ConnectionError(f"the database {self.url} is not available: {reason}")
-            return redislock.ServerError(f"the database {self.url} has refused a statement: {reason}")
+            is_read_only = isinstance(error, psycopg.errors.ReadOnlySqlTransaction)
+            refusal = ReadOnlyError if is_read_only else redislock.ServerError
+            return refusal(f"the database {self.url} has refused a statement: {reason}")
         return redislock.Error(f"another transaction holds a lock in the database {self.url}")
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import sqlalchemy as sa
 
 import redislock
+from redislock._relay.database import ReadOnlyError
 from redislock._relay.schema import database_id
 
 if TYPE_CHECKING:
@@ -80,6 +81,8 @@ class Ownership:
             return ""
         try:
             own_id = self._read_or_create_id()
+        except ReadOnlyError:  # it cannot copy either, and must not do so unchecked after a promotion
+            raise
         except redislock.ServerError as error:
             if self._database_failed_at is None:
                 _warn(f"it cannot create or read the table {database_id.name}: {error}")

@@ -194,6 +194,34 @@ def test_relay_that_cannot_create_or_read_the_id_copies_and_warns(
 
 
 @on_postgres
+def test_other_database_is_refused_after_it_was_read_only(relay, make_relay, database, other, ann_has_100):
+    make_relay(database=other).ownership.claim()
+    [(name,)] = query(database, "SELECT current_database()")
+    execute(database, f'ALTER DATABASE "{name}" SET default_transaction_read_only = on')
+    relay.database.close()
+    assert not relay.drain(0)
+    assert "read-only" in relay.error
+    execute(database, "SET default_transaction_read_only = off", f'ALTER DATABASE "{name}" RESET ALL')
+    assert is_refused(relay)
+
+
+@on_postgres
+def test_relay_needs_no_further_right_without_a_standby(bank, relay, make_relay, raw, database, user):
+    finish(relay)
+    limited = make_relay(database=add_role(database, user))
+    [(name,)] = query(database, "SELECT current_database()")
+    execute(
+        database,
+        f'REVOKE TEMPORARY ON DATABASE "{name}" FROM PUBLIC',
+        f'GRANT SELECT ON redislock_database TO "{user}"',
+    )
+    raw.delete(OWNER)
+    bank.init("ann", 100)
+    finish(limited)
+    assert (raw.hget(OWNER, "id"), changes(database, "amount")) == (id_of(database), [(100,)])
+
+
+@on_postgres
 def test_flag_fails_without_the_id(relay, cli, raw, database, user):
     finish(relay)
     arguments = ("relay", "--claim-stream", "--database", add_role(database, user))
