@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import pytest
 
 from redislock import Client, ConfigurationError, _core
+from redislock._base.options import KEY_PATTERNS
 
 if TYPE_CHECKING:
     from typing import Self
@@ -26,10 +27,15 @@ class RunningServer:
         if not url.startswith(("redis://", "rediss://", "unix://")):
             raise _error("must begin with redis://, rediss:// or unix://")
         try:
-            database = _core.Options(url).db + worker
+            server = _core.Options(url)
         except ConfigurationError as error:
             raise _error(str(error)) from None
-        self.url = _HiddenPassword(_select(url, database))
+        if server.prefix is not None or any(getattr(server, name) for name in KEY_PATTERNS):
+            raise _error(
+                "must not have prefix, balance_key or stock_key, because redis-py uses this URL, too; "
+                "remove them, and pass them to your clients as keywords"
+            )
+        self.url = _HiddenPassword(_select(url, server.db + worker))
         self._client: Any
 
     def __enter__(self) -> Self:
