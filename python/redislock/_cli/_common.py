@@ -127,14 +127,20 @@ Url = Annotated[
     ),
 ]
 Prefix = Annotated[
-    str | None, option("PREFIX", "Prefix of all keys. Default: REDISLOCK_PREFIX, else redislock.")
+    str | None,
+    option("PREFIX", "Prefix of all keys. Default: from the URL, else REDISLOCK_PREFIX, else redislock."),
 ]
 BalanceKey = Annotated[
-    str | None, option("PATTERN", "Pattern of existing keys with balances, e.g. 'balance:{user}'.")
+    str | None,
+    option(
+        "PATTERN", "Pattern of existing keys with balances, e.g. 'balance:{user}'. Default: from the URL."
+    ),
 ]
 StockKey = Annotated[
     str | None,
-    option("PATTERN", "Pattern of existing keys with stock levels, e.g. 'product:{sku}'."),
+    option(
+        "PATTERN", "Pattern of existing keys with stock levels, e.g. 'product:{sku}'. Default: from the URL."
+    ),
 ]
 Timeout = Annotated[float, duration("Total timeout of each request in seconds, including retries.")]
 Json = Annotated[bool, flag("Print JSON.", "--json")]

@@ -316,8 +316,9 @@ def refund(
     Exit code 1 if nothing or less than AMOUNT is left, if a receiver cannot pay back, if no such request is
     stored, or if an account or a stock no longer exists.
 
-    Pass the application's --prefix, --balance-key and --stock-key. If the request is stored for NAME, but not
-    found for another of its accounts or stocks, the command refunds nothing, and exits with 1.
+    Pass the application's --prefix, --balance-key and --stock-key, unless the URL has them. If the request is
+    stored for NAME, but not found for another of its accounts or stocks, the command refunds nothing, and
+    exits with 1.
 
     Examples:
         redislock refund alice order-1042 2 --idempotency-key return-1
