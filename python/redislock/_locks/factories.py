@@ -198,8 +198,8 @@ class LockFactory(ClientParts):
             raise ValueError("names must not be empty")
         if len(names) > MAX_LOCKED_NAMES:
             raise ValueError(
-                f"names must be at most {MAX_LOCKED_NAMES:,} names, not {len(names):,}, because more would "
-                "block the server; use one lock for a whole group of names"
+                f"multi_lock accepts at most {MAX_LOCKED_NAMES:,} names, not {len(names):,}, because more "
+                "would block the server; use one lock for a whole group of names"
             )
         return MultiLock(self, names, checked)
 
