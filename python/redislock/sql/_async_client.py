@@ -133,7 +133,8 @@ class Client(BaseClient):
         Raises:
             OutcomeUnknownError: the tables may have been created. You can repeat the call.
             SchemaError: a table has another schema version, or other columns. Or the `search_path` is not the
-                default, and finds the tables outside its first schema. Nothing was changed.
+                default, and its first schema is missing, or it finds the tables in a later one. Nothing was
+                changed.
         """
         call = self._make_call(_migration.migrate, timeout)
         call.lock_wait, call.needs_tables = call.timeout, False

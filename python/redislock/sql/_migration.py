@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 import sqlalchemy as sa
@@ -22,6 +23,8 @@ WHERE relname = ANY (:tables) AND pg_table_is_visible(pg_class.oid) AND nspname 
   AND replace(current_setting('search_path'), ' ', '') <> '"$user",public'
 ORDER BY relname
 """)
+_IS_USABLE: Final = sa.text("SELECT CAST(:schema AS name) = ANY (current_schemas(false))")
+_NAME_IN_PATH: Final = re.compile(rb'"((?:[^"]|"")*)"|([^,\s]+)')
 
 
 def missing_tables() -> SchemaError:
@@ -69,10 +72,29 @@ def _matches(table: sa.Table, inspector: sa.Inspector, namespace: str | None) ->
     )
 
 
+def _first_named_schema(search_path: str) -> str:
+    """Return the first schema that the path names itself. Like PostgreSQL, fold only ASCII letters."""
+    found = _NAME_IN_PATH.findall(search_path.encode())
+    names = ((quoted.replace(b'""', b'"') or plain.lower()).decode() for quoted, plain in found)
+    return next((name for name in names if name not in ("$user", "pg_temp", "")), "public")
+
+
+def _check_first_schema(transaction: Transaction) -> None:
+    """PostgreSQL silently skips a schema that is missing or forbidden, and uses the next one."""
+    path = transaction.read(sa.select(sa.func.current_setting("search_path"))).scalar_one()
+    first = _first_named_schema(path)
+    if first != "public" and not transaction.read(_IS_USABLE, {"schema": first}).scalar():
+        raise SchemaError(
+            f"the search_path names the schema {first!r}, which does not exist, or which this user may not "
+            "use; nothing was changed; create it and grant USAGE, or remove it from the search_path"
+        )
+
+
 def _check_search_path(transaction: Transaction) -> None:
     """Refuse the tables of a later schema in the `search_path`. All tenants would share their accounts."""
     if transaction.connection.schema_for_object(schema) is not None:
         return  # `schema_translate_map` names the schema
+    _check_first_schema(transaction)
     if found := transaction.read(_FIND_IN_LATER_SCHEMA, {"tables": list(metadata.tables)}).first():
         raise SchemaError(
             f"the search_path begins with the schema {found.first_schema!r}, but finds {found.name} in "

@@ -2,6 +2,7 @@
 
 import contextlib
 import sqlite3
+from urllib.parse import quote
 
 import psycopg
 import pytest
@@ -115,6 +116,25 @@ def test_migrate_refuses_tables_in_a_later_schema_of_the_search_path(application
     assert query(application_url, "SELECT * FROM pg_tables WHERE schemaname = 'second'") == []
     assert create("public,second", 5) == 2
     assert [create("second", 6), create("second,public", 7)] == [6, 6]
+
+
+@pytest.mark.parametrize("application_url", ["postgresql"], indirect=True)
+def test_migrate_refuses_a_search_path_whose_first_schema_is_missing(application_url):
+    def migrate(search_path):
+        with sql.connect(f"{application_url}&options=-csearch_path%3D{quote(search_path)}") as client:
+            client.migrate()
+
+    def refuses_missing_schemas():
+        for path in ("tenant,public", "TENANT,public", '"$user",tenant,public', '"tenant"'):
+            with pytest.raises(SchemaError, match=r"'tenant', which does not exist.*create it"):
+                migrate(path)
+
+    refuses_missing_schemas()
+    assert query(application_url, "SELECT * FROM pg_tables WHERE tablename LIKE 'redislock%'") == []
+    execute(application_url, 'CREATE SCHEMA "A,""b"', 'CREATE SCHEMA "Äb-c"')
+    for path in ('"A,""b",public', "ÄB-C,public", '"$user",public,extensions', "public,tenant"):
+        migrate(path)
+    refuses_missing_schemas()
 
 
 @pytest.mark.parametrize("application_url", ["postgresql"], indirect=True)
