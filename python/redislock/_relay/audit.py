@@ -158,7 +158,7 @@ class Audit:
 
     def _list_gaps(self, since: int) -> Iterator[Difference]:
         for name, gaps in self._gaps.items():
-            for problem, row, expected in gaps:
+            for problem, row, expected, _ in gaps:
                 if row.at is None or row.at >= since:
                     yield Difference(problem, name, row.balance, expected, row)
 

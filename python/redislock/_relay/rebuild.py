@@ -10,6 +10,7 @@ rows, and computes the totals again.
 
 The order of the rows is that of their ids. A loss of data also loses the stream's last id, and the server's
 clock may have been ahead when it made the table's greatest one. So a rebuild first moves the stream past it.
+It does not write an account whose total depends on rows that are already out of order.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 import redislock
 from redislock._base.durations import from_milliseconds
 from redislock._relay.advancing_stream import advance
+from redislock._relay.row_order import RowOrder
 from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
 from redislock._relay.stream import Stream
@@ -128,6 +130,7 @@ class _Account:
     audited: State = dataclasses.field(default_factory=State)
     """From all rows with their balances, as in the audit."""
     late_gaps: list[Gap] = dataclasses.field(default_factory=list)
+    order: RowOrder = dataclasses.field(default_factory=RowOrder)
 
     def add_early(self, row: Row) -> None:
         self.planned = self.audited = self.audited.after(row)
@@ -155,6 +158,8 @@ class _Account:
             return "by_hand"
         if planned.matches(in_redis) and planned.matches(audited) and not self.late_gaps:
             return "keep"
+        if self.order.is_in_doubt:
+            return "by_hand"
         return "delete" if planned.state == "missing" else "init"
 
 
@@ -190,6 +195,8 @@ class _Replay:
             self.holes.append(gap)
         counts = note.mark == "check" if note else not self._computes_again(row)
         self.accounts[row.name].add_late(row, counts=counts)
+        if counts or (note and note.mark == "ignored"):  # in another order, an ignored row may count
+            self.accounts[row.name].order.add(row, counts=counts)
         if row.request:
             self._seen_requests.add(_Request.of(row))
 
@@ -291,7 +298,8 @@ class Rebuild:
             return Step(name, "by_hand", planned, redis=Value("unknown"))
         if "\\0" in name.account and in_redis.state == "missing":  # the real name may have a zero byte
             return Step(name, "by_hand", planned, in_redis)
-        return Step(name, account.choose_action(in_redis, now), planned, in_redis)
+        action = account.choose_action(in_redis, now)
+        return Step(name, action, Value("unknown") if action == "by_hand" else planned, in_redis)
 
     async def _read(self, name: Name) -> Value:
         """The application is stopped, so several pages of reservations also give the exact total."""

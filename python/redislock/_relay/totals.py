@@ -79,7 +79,7 @@ class Row(NamedTuple):
 
         A rebuild trusts the balances up to its `--before`, so it corrects only the gaps after this time.
         """
-        return self.rebuilt_from is None or (gap.row.at or 0) > self.rebuilt_from
+        return self.rebuilt_from is None or gap.latest_at > self.rebuilt_from
 
 
 class Gap(NamedTuple):
@@ -89,6 +89,8 @@ class Gap(NamedTuple):
     row: Row
     expected: int | None
     """The total that the earlier rows give: with this row's amount, unless it is a `create`."""
+    latest_at: int
+    """The latest time among the account's rows up to this one. Rows from after a loss can sort before it."""
 
     @property
     def size(self) -> int | None:
@@ -104,14 +106,16 @@ class State(NamedTuple):
     ends_at: int | None = None
     """When it expires. 0 if it was deleted."""
     has_rows: bool = False
+    latest_at: int = 0
+    """The latest time among its rows."""
 
     def after(self, row: Row) -> State:
         """Return the state after the next row."""
         total = row.balance if row.balance is not None or row.starts_afresh else self._plus(row)
         if row.action == "delete":
-            return State(total, 0, has_rows=True)
+            return State(total, 0, has_rows=True, latest_at=self._latest_with(row))
         ends_at = row.expires_at if row.action in ("init", "create", "expire") else self.ends_at
-        return State(total, ends_at, has_rows=True)
+        return State(total, ends_at, has_rows=True, latest_at=self._latest_with(row))
 
     def update_gaps(self, gaps: list[Gap], row: Row) -> None:
         """Add the gap that the next row shows to the account's gaps, or remove those that it closes."""
@@ -124,18 +128,22 @@ class State(NamedTuple):
         """Return the gap that the next row shows, if any."""
         if row.replaces_total:
             return None
+        latest_at = self._latest_with(row)
         if row.action == "create":
-            return None if self.has_ended(row.at or 0) else Gap("opened_again", row, self.total)
+            return None if self.has_ended(row.at or 0) else Gap("opened_again", row, self.total, latest_at)
         if row.action == "expire" and self.has_rows and self.has_ended((row.at or 0) - _LONGEST_SCRIPT):
-            return Gap("hole", row, 0)  # the account is back without a row
+            return Gap("hole", row, 0, latest_at)  # the account is back without a row
         if row.balance is None or self.total is None:
             return None
         expected = self._plus(row)
-        return None if row.balance == expected else Gap("hole", row, expected)
+        return None if row.balance == expected else Gap("hole", row, expected, latest_at)
 
     def has_ended(self, time: int) -> bool:
         """Return whether the account does not exist at this time."""
         return not self.has_rows or (self.ends_at is not None and self.ends_at <= time)
+
+    def _latest_with(self, row: Row) -> int:
+        return max(self.latest_at, row.at or 0)
 
     def _plus(self, row: Row) -> int | None:
         return None if self.total is None else self.total + (row.amount or 0)

@@ -8,8 +8,8 @@ import pytest
 import redis
 from shared.processes.command_line import OK, invoke
 from shared.relay.random_calls import after
-from shared.relay.rebuilds import now, write
-from shared.relay.relay_steps import finish, make_backup, restore
+from shared.relay.rebuilds import now, set_ids_ahead, write
+from shared.relay.relay_steps import STREAM, finish, make_backup, restore
 
 import redislock
 from redislock._relay.relay import Relay
@@ -123,6 +123,7 @@ def history(bank, without_stream, relay, raw):
             "refund": lambda key: bank.refund("ann", key, idempotency_key="undo"),
             "reserve": lambda amount: bank.reserve("ann", int(amount), "job", hold=600),
             "flush": raw.flushall,
+            "ahead": lambda: set_ids_ahead(raw, STREAM),
             "hole": lambda amount: without_stream.deposit("ann", int(amount)),
             "delete": lambda: bank.delete("ann"),
             "expire": lambda: bank.expire("ann", after(-1)),

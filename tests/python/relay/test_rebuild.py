@@ -12,7 +12,7 @@ from shared.examples import changes_guide as guide
 from shared.examples.acl_rules import documented_rule
 from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_message, invoke
 from shared.relay.random_calls import RandomCalls, after
-from shared.relay.rebuilds import listed, now, plan, run, skipping, state, write
+from shared.relay.rebuilds import listed, now, plan, run, set_ids_ahead, skipping, state, write
 from shared.relay.relay_steps import (
     STREAM,
     before_next,
@@ -224,11 +224,6 @@ def test_rebuild_distrusts_all_rows_after_the_clock_has_stepped_back(bank, raw, 
     finish(relay)
     rebuild(datetime.fromtimestamp(0.03, UTC))
     assert bank.balance("ann") == 519
-
-
-def set_ids_ahead(raw, part, hours=1):
-    """Give the next entry of a part the id that a server would make while its clock is ahead."""
-    raw.xadd(part, {"at": 0}, id=f"{round((time.time() + hours * 3600) * 1000)}-0")
 
 
 @on_both_databases

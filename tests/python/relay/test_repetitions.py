@@ -5,6 +5,7 @@ import re
 
 import pytest
 from shared.processes.command_line import OK, REFUSED, error_message, invoke
+from shared.relay.rebuilds import listed
 from shared.relay.relay_steps import STREAM, changes, finish, on_both_databases
 
 from redislock._relay.entries import parse_entry
@@ -30,6 +31,14 @@ def test_repeated_webhook_is_reported_until_it_is_accepted(history, bank, cli, d
     assert audit("--accept", again) == [("repeated", "ann", None, None)]
     assert len(audit("--accept", first)) == 2
     cli("audit", "--database", database, "--accept", again, "--accept", again_b, code=OK)
+
+
+def test_only_the_plan_finds_a_repetition_if_all_accounts_were_kept(history, bank, database, rebuild, audit):
+    before_loss = history("init 1000; backup; |; deposit 50 hook; withdraw 50; loss")
+    assert rebuild(before_loss) == {}
+    history("|; deposit 50 hook")
+    assert audit() == []
+    assert len(listed("check", bank.url, database, before_loss)) == 1
 
 
 def test_both_sides_of_a_transfer_are_accepted_together(history, bank, relay, cli, database, rebuild, audit):

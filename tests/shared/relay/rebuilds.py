@@ -17,6 +17,11 @@ def now():
     return moment
 
 
+def set_ids_ahead(raw, part, hours=1):
+    """Give the next entry of a part the id that a server would make while its clock is ahead."""
+    raw.xadd(part, {"at": 0}, id=f"{round((time.time() + hours * 3600) * 1000)}-0")
+
+
 def state(client, budgets):
     return {budget: (total_on_redis(client, budget), client.expires_at(budget)) for budget in budgets}
 
