@@ -70,7 +70,8 @@ result<std::string> parse_name(std::string_view part, std::string_view text) {
         return url_error("the URL's " + std::string(part) +
                          " has a '%' that is not followed by two hexadecimal digits");
     }
-    const bool has_option = contains_password_before("=:", *decoded) || contains_in_order(text, '&', '=');
+    const bool has_option = contains_password_before("=:", *decoded) || contains_in_order(text, '&', '=') ||
+                            contains_in_order(text, ';', '=');
     const bool has_login = contains_in_order(text, ':', '@') || text.find("@/") != std::string_view::npos;
     if (has_option || has_login) return misplaced_option_error(part);
     return std::move(*decoded);
@@ -128,6 +129,7 @@ result<done> apply_credentials(options& settings, std::string_view text) {
             "the URL's user name or password has a '%' that is not followed by two hexadecimal digits; write "
             "'%' as %25");
     }
+    if (contains_password_before("=", *user)) return misplaced_option_error("user name");
     settings.username = *user;
     settings.password = *password;
     return done{};

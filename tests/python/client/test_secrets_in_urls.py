@@ -51,6 +51,8 @@ def shown_for(url):
         "redis://a?password=a&sentinel_SECRET",
         "redis://a?password:SECRET",
         "redis://a&password=SECRET",
+        "redis://a&password=x@SECRET",
+        "redis+sentinel://a/shop;pwd=SECRET",
         "redis://a%3Fpassword%3DSECRET",
         "redis://a?client_name=till;password=SECRET",
         "redis://ann:SECRET,ssl=true",
