@@ -94,3 +94,16 @@ def test_error_names_the_reason_if_no_connection_works(url, raw, connect, name, 
         held.raise_if_lost()
     wait_until(lambda: failed_renewals(caplog, name))
     assert len(failed_renewals(caplog, name)) == 1
+
+
+@pytest.mark.ci
+def test_unanswered_renewal_does_not_cost_the_client_its_connection(own_server, make_proxy, connect, name):
+    proxy = make_proxy(own_server)
+    client = connect(proxy.url)
+    client.create("ann", 10)
+    proxy.refuse()
+    with client.lock(name, lease=6):
+        proxy.hold("reply")
+        time.sleep(4.3)  # the first renewal begins after 2 s, and has a third of the lease
+        proxy.release()
+    assert client.withdraw("ann", 1).balance == 9

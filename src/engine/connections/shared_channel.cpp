@@ -402,7 +402,7 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
                 *queue, [&](const request_ptr& queued_request) { return queued_request.get() == &request; });
         }
     }
-    replace_if_unresponsive(timed_out);
+    if (!request.options.is_guest) replace_if_unresponsive(timed_out);
     if (!retired_.empty()) loop_.mark_dirty(*this);  // this may have been the last caller that waits there
 }
 

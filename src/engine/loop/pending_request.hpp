@@ -110,6 +110,7 @@ public:
         bool needs_acks = true;        ///< false: its changes may be lost in a failover
         bool stays_on_server = false;  ///< it is about this server, so no other one may get it
         bool begins_change = false;    ///< see `intent::begin`; its operation has changed nothing yet
+        bool is_guest = false;         ///< see inbox.hpp; its timeout must not cost the client a connection
         bool about_cluster = false;    ///< the client's own question about a cluster's slots or roles
         bool cleanup = false;          ///< nobody waits for it, e.g. the release of a lock
     } options;

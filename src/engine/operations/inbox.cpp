@@ -25,6 +25,8 @@ private:
         ctx.keeps_waiting = true;
         auto request = ctx.make_request();
         request->batch = std::move(batch_);
+        request->options.is_guest = true;
+        if (request->batch.fallback != nullptr) request->batch.use_eval();  // a busy loop has few turns
         auto reply = co_await ctx.execute(std::move(request));
         answer_->reply.emplace(std::move(reply));
         answer_->answered->post("");
