@@ -34,6 +34,7 @@ struct settings {
     std::shared_ptr<const client_state> client = std::make_shared<client_state>();
     std::optional<std::uint32_t> history_limit;  ///< 0: no history; empty: see ledger/history.lua
     nanos idempotency_ttl = defaults::idempotency_ttl;
+    nanos refusal_ttl = 0;  ///< instead of `idempotency_ttl` for a change that is refused; 0: the same
     std::uint32_t max_retries = defaults::max_retries;
     nanos lock_wait = defaults::lock_wait;
     nanos lock_lease = defaults::lock_lease;
@@ -41,6 +42,7 @@ struct settings {
     std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
     std::string memo;                          ///< for history and change stream; empty: none
     std::optional<std::string> buyer;          ///< from `Stock`; a repetition must have the same one, or ""
+    bool allows_eviction = false;              ///< the server may delete single records
     bool is_load_test = false;  ///< it marks the accounts that it creates, see `account_keys::mark`
 
     /// How many entries a history has after it was cut.

@@ -56,6 +56,9 @@ std::string options_of(const settings& settings, const request& request, const c
     if (call.replaces)
         add_field(options, "replaces", first_account(request).has_pattern ? "string" : "anything");
     if (changes_mark(request, call)) add_field(options, "mark", settings.is_load_test ? "new" : "none");
+    if (settings.allows_eviction) add_field(options, "evicts");
+    if (settings.refusal_ttl > 0)
+        add_field(options, "refusal_ttl", digits(settings.refusal_ttl / millisecond).view());
     if (settings.buyer) add_field(options, "buyer", encode_memo(*settings.buyer));
     if (!settings.client->stream || !has_entries(request)) return options;
     add_field(options, "stream");

@@ -10,10 +10,11 @@ namespace redislock::accounts {
 namespace {
 
 error other_keys_error(std::string_view key, std::string_view id, const std::string& pattern) {
-    return {errc::configuration,
-            "'" + std::string(id) + "' is stored for another of its budgets, but not for the key '" +
-                std::string(key) + "'; nothing was changed; pass the same " + pattern +
-                "_key and prefix as the application (for commands: --" + pattern + "-key and --prefix)"};
+    return {errc::configuration, "'" + std::string(id) +
+                                     "' is stored for another of its budgets, but not for the key '" +
+                                     std::string(key) + "'; nothing was changed; pass the same " + pattern +
+                                     "_key and prefix as the application (for commands: --" + pattern +
+                                     "-key and --prefix), or allow_eviction if the server has evicted keys"};
 }
 
 error corrupt(std::string_view key) {

@@ -181,6 +181,7 @@ public:
     operation_ptr is_unmarked(const py::object& user) const {
         return make(py::none(), accounts::is_unmarked, keys_of(user));
     }
+    void keep_refusals_briefly() noexcept { settings_.refusal_ttl = defaults::idempotency_ttl; }
     void join_load_test() noexcept { settings_.is_load_test = true; }
 
     operation_ptr expires_at(const py::object& user, const py::object& timeout) const {
@@ -340,13 +341,14 @@ void register_accounts(py::module_& m) {
              "Read when an account expires, in ms since 1970. The result is None if it does not.")
         .def("is_unmarked", &accounts_factory::is_unmarked, "user"_a,
              "Read whether the account exists, and no load test has created it.")
+        .def("keep_refusals_briefly", &accounts_factory::keep_refusals_briefly,
+             "Store refused changes only for the default time. Call this before any operation.")
         .def("join_load_test", &accounts_factory::join_load_test,
              "Mark the accounts that `create` and `init` create from now on. Call this before any operation.")
         .def("health", &accounts_factory::health, "timeout"_a = none,
              "Check the server and its settings. The result is a Health.")
-        .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "timeout"_a = none,
-             "Read the names of the next accounts, and the cursor of the next page, or ''.")
-        .def("scan_keys", &accounts_factory::scan_keys, "pattern"_a, "cursor"_a, "The same for any keys.")
+        .def("scan", &accounts_factory::scan, "prefix"_a, "scan"_a, "timeout"_a = none,
+             "Read the names of the next accounts, and the Scan for the next page, or None.")
         .def_property_readonly("max_retries", &accounts_factory::max_retries)
         .def_property_readonly("lock_wait", &accounts_factory::lock_wait)
         .def_property_readonly("lock_lease", &accounts_factory::lock_lease)

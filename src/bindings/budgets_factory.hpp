@@ -42,6 +42,7 @@ public:
             change_stream.is_none() ? options.server.change_stream : change_stream.cast<bool>();
         settings_.client = accounts::make_client_state(
             std::move(scheme), has_stream, options.server.deployment == wire::deployment::cluster);
+        settings_.allows_eviction = options.server.allow_eviction;
         settings_.history_limit = options.server.history_limit;
         if (!history_limit.is_none())
             settings_.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);

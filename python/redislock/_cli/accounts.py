@@ -91,15 +91,19 @@ def _open_account_client(
 
     It writes to the change stream if the URL says so, or if the stream is used. It leaves the trimming of
     histories to the application, unless the URL has a limit. With `keeps_results`, its stored results last
-    400 days, unless the URL has another time.
+    400 days, unless the URL has another time. A refusal still lasts a day, so that a job can try again.
     """
     with open_client(url, prefix, timeout, **options) as client:
         change_stream = client._options.change_stream or _is_used(Stream(client))  # noqa: SLF001
     if not _has_option(url, "history_limit"):
         options["history_limit"] = MAX_HISTORY
-    if keeps_results and not _has_option(url, "idempotency_ttl"):
-        options["idempotency_ttl"] = _KEEP_RESULTS
-    return open_client(url, prefix, timeout, change_stream=change_stream, **options)
+    if not keeps_results or _has_option(url, "idempotency_ttl"):
+        return open_client(url, prefix, timeout, change_stream=change_stream, **options)
+    client = open_client(
+        url, prefix, timeout, change_stream=change_stream, idempotency_ttl=_KEEP_RESULTS, **options
+    )
+    client._accounts.keep_refusals_briefly()  # noqa: SLF001
+    return client
 
 
 def _has_option(url: str | None, name: str) -> bool:

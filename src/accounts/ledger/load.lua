@@ -11,6 +11,7 @@
 --   replaces   for `init` and `delete`: what the balance's key may contain, 'anything' or any 'string'. The old balance is not
 --              read, only whether the account `existed`
 --   mark       with `replaces`: which accounts get the mark of a load test, 'new' ones or 'none'
+--   evicts     the client has `allow_eviction`, so single records may be missing
 --   buyer      the `user` of a method of `Stock`, percent-encoded, or empty; a repetition must have the same one
 
 local MAX_BALANCE = 2^53 - 1  -- Lua's numbers are exact up to here
@@ -45,6 +46,7 @@ local function read_account(request, name, floor)
     balance_key = KEYS[first], history_key = KEYS[first + 1], reservations_key = KEYS[first + 2],
     record_key = request.id and KEYS[first + 3],
     has_record = nil,      -- whether `record_key` exists
+    was_evicted = nil,     -- it does not, but the server may have deleted it
     stored_balance = nil,  -- what `balance_key` contains
     balance = nil,         -- after the request; nil if there is no such account
     added = 0,             -- what the request adds to the total; negative for a payment
@@ -133,6 +135,7 @@ local function load_record(request)
       text = found
     end
     budget.last.has_record = found ~= false
+    budget.last.was_evicted = not found and request.options.evicts and call('EXISTS', budget.last.balance_key) == 1
   end
 end
 

@@ -58,11 +58,12 @@ local function read_payments(request)
 end
 
 -- Each budget of a request has its record. If one has neither this nor its reservation, the client has other key patterns than
--- the one that made the request. A deleted account keeps its records. Returns the refusal, or nil.
+-- the one that made the request. A deleted account keeps its records. If the server may have evicted the record, an
+-- existing balance has to do. Returns the refusal, or nil.
 local function refuse_other_keys(request)
   for _, budget in ipairs(request.budgets) do
     local account = budget.last
-    if not account.is_quota and not account.has_record and not account.reserved_until then
+    if not account.is_quota and not account.has_record and not account.reserved_until and not account.was_evicted then
       return {status = account.kind and 'other_stock_key' or 'other_balance_key', key = percent_encode(account.balance_key)}
     end
   end

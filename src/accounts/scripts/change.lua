@@ -3,7 +3,7 @@
 --
 -- With the token of the account's lock, the change is applied only if this token still holds the lock, which is then released.
 -- `client.change` lets a function of the user, the rule, compute the amount from the balance. It sends the option `expected`:
--- the balance must still be this one, and the lock stays held.
+-- the balance must still be this one, and the lock stays held. With the option `refusal_ttl`, a refusal is stored for these ms.
 -- include ledger/run
 
 local function operation_of(request)
@@ -37,6 +37,7 @@ local function change(request)
     result.memo, result.buyer = request.memo, request.buyer
     result.floors = result.operation == 'move' and request.floors  -- `refund` needs those of quotas
     request.new_record = result
+    if result.status ~= 'ok' then request.ttl = request.options.refusal_ttl or request.ttl end
   end
   return result
 end

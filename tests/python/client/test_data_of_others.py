@@ -95,6 +95,21 @@ def test_reservation_can_be_confirmed_if_only_one_stored_result_is_lost(applicat
     assert application.balance(user) == 70
 
 
+def test_refund_needs_allow_eviction_if_one_stored_result_is_lost(application, server, raw, user):
+    assert application.confirm(user, "o1")
+    assert raw.delete(application.keys(user)["once"] + "o1") == 1
+    with pytest.raises(redislock.ConfigurationError, match="allow_eviction"):
+        application.refund(application.stock(user), "o1", idempotency_key="undo")
+    with (
+        redislock.Client(server.url, allow_eviction=True, stock_key=PATTERNS["stock_key"]) as script,
+        pytest.raises(redislock.ConfigurationError, match="balance_key"),
+    ):
+        script.refund(script.stock(user), "o1", idempotency_key="undo")
+    with redislock.Client(server.url, allow_eviction=True, **PATTERNS) as client:
+        assert client.refund(client.stock(user), "o1", idempotency_key="undo").status == "ok"
+    assert application.balance(user) == 100
+
+
 # --- keys of other programs
 
 REPLACEMENTS = {

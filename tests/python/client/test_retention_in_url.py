@@ -82,13 +82,19 @@ def stored_days(raw, user):
     [
         "deposit {} 1 --idempotency-key k",
         *(f"withdraw {{}} 1 -s {strategy} --idempotency-key k" for strategy in ("lua", "lock", "watch")),
-        "withdraw {} 11 --idempotency-key k",  # refused
         "stock add {} 1 k",
     ],
 )
 def test_command_keeps_its_result_for_400_days(server, blocking_client, raw, user, command, query, days):
     blocking_client.create(blocking_client.stock(user) if command.startswith("stock") else user, 10)
     invoke(*command.format(user).split(), REDISLOCK_URL=server.url + query)
+    assert stored_days(raw, user) == [days]
+
+
+@pytest.mark.parametrize(("query", "days"), [("", 1), (f"?idempotency_ttl={MONTH}", 30)])
+def test_command_keeps_a_refusal_only_as_long_as_a_client(server, blocking_client, raw, user, query, days):
+    blocking_client.create(user, 10)
+    invoke("withdraw", user, 11, "--idempotency-key", "k", REDISLOCK_URL=server.url + query)
     assert stored_days(raw, user) == [days]
 
 
