@@ -88,9 +88,9 @@ def client(cluster, connect):
     return connect(cluster.url, timeout=60)
 
 
-@pytest.fixture
-def database(tmp_path):
-    return f"sqlite:///{tmp_path}/changes.db"
+@pytest.fixture(scope="module")  # as the cluster, whose stream belongs to one database
+def database(tmp_path_factory):
+    return f"sqlite:///{tmp_path_factory.mktemp('relay')}/changes.db"
 
 
 @pytest.fixture
