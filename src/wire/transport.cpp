@@ -5,6 +5,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 
 #include <cerrno>
 #include <cstring>
@@ -162,6 +163,14 @@ std::string transport::local_address() const {
     }
     const std::string text = host;
     return (text.find(':') == std::string::npos ? text : "[" + text + "]") + ":" + port;
+}
+
+std::string transport::peer_path() const {
+    sockaddr_un address{};
+    socklen_t size = sizeof address;
+    if (getpeername(context_->fd, reinterpret_cast<sockaddr*>(&address), &size) != 0) return {};
+    if (address.sun_family != AF_UNIX) return {};
+    return {std::data(address.sun_path), strnlen(std::data(address.sun_path), sizeof address.sun_path)};
 }
 
 error transport::failure(std::string_view action) const {

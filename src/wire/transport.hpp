@@ -55,6 +55,9 @@ public:
 
     /// "ip:port" of the local end; empty if not TCP. With NAT or a proxy, the server sees another address.
     std::string local_address() const;
+    /// The path of a Unix socket as its listener has bound it, which links and mounts do not change. Empty
+    /// for TCP.
+    std::string peer_path() const;
 
 private:
     explicit transport(redisContext* context);

@@ -19,6 +19,7 @@ from shared.timing.waiting import in_background, wait_until
 import redislock.asyncio
 from redislock import OutcomeUnknownError
 from redislock._servers.group import read_info
+from redislock._servers.redis import send_command
 from redislock._servers.sentinel import TemporarySentinel
 
 HELD_BYTES = 10  # less than any last command, such as EXEC
@@ -312,3 +313,19 @@ def test_change_abandoned_on_a_dead_master_does_not_delay_calls_to_the_new_one(c
         assert client.withdraw_lua("ann", 1).balance == 88
         assert time.monotonic() - promoted <= 1 + observer.longest_delay
         old_master.kill()
+
+
+def test_client_on_a_unix_socket_closes_no_other_connection_after_a_restart(start_server, connect):
+    """All such clients have the same address, and a new server gives out the same ids again."""
+    server = start_server()
+    client = connect(f"unix://{server.socket}", timeout=30)
+    client.init("ann", 10)
+    send_command(server.socket, "CLIENT PAUSE 60000 WRITE")
+    withdrawal = in_background(lambda: client.withdraw("ann", 1))
+    wait_until(lambda: read_info(server, "INFO clients")["blocked_clients"] == "1")
+    server.kill()
+    with pytest.raises(OutcomeUnknownError):
+        withdrawal.result(30)
+    server.start()
+    assert client.balance("ann") is None
+    assert "cmdstat_client|kill" not in read_info(server, "INFO commandstats")

@@ -91,7 +91,7 @@ void connection::on_event(bool readable, bool writable) {
         auto received = subscribed_ ? receive_all() : receive();
         if (state_ == state::dead) return;
         if (!received) {
-            fail(add_server_name(received.error()));
+            on_closed_by_peer(received.error());
             return;
         }
     }
@@ -195,7 +195,7 @@ void connection::flush() {
     if (!written) {
         // The server may have sent replies or an error before it closed the connection.
         [[maybe_unused]] const auto ended = receive();
-        if (state_ != state::dead) fail(add_server_name(written.error()));
+        if (state_ != state::dead) on_closed_by_peer(written.error());
         return;
     }
     update_poller();
@@ -216,7 +216,7 @@ void connection::probe_if_idle() {
 // Returns whether any bytes had arrived.
 bool connection::read_arrived() {
     auto received = receive();
-    if (state_ != state::dead && !received) fail(add_server_name(received.error()));
+    if (state_ != state::dead && !received) on_closed_by_peer(received.error());
     return received && *received > 0;
 }
 
@@ -340,6 +340,14 @@ void connection::close_if_abandoned(bool delays_others) {
     if (is_abandoned(delays_others)) fail({errc::connection_failed, "the server stopped responding"});
 }
 
+// All clients on a Unix socket have the same address. So after a restart of the server, CLIENT KILL could hit
+// another program. It is not needed if the server itself has closed the connection, and not a proxy.
+void connection::on_closed_by_peer(const error& reason) {
+    has_ended_on_server_ =
+        reason.code == errc::connection_failed && client_address_ == transport_->peer_path() + ":0";
+    fail(add_server_name(reason));
+}
+
 void connection::fail(const error& reason) {
     if (state_ == state::dead) return;
     // Servers and proxies close idle connections, which is no outage.
@@ -368,6 +376,7 @@ void connection::fail(const error& reason) {
 }
 
 void connection::remember_lost_client() {
+    if (has_ended_on_server_) return;
     auto& lost_clients = endpoint_.lost;
     const bool only_reads = std::all_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& request) {
         return request->batch.policy == resend::read;

@@ -169,9 +169,12 @@ private:
     void read_replies();
     void handle_reply(wire::reply& reply);
     bool is_reading_eviction(nanos now);
+    bool is_stranger();
+    void turn_away(request_ptr request);
     void append(request_ptr request, nanos now);
     void update_poller();
     void fail(const error& reason);
+    void on_closed_by_peer(const error& reason);
     error add_server_name(error reason) const;
     bool read_arrived();
     bool has_waiters() const noexcept;
@@ -214,6 +217,9 @@ private:
     std::vector<wire::reply> replies_;
     std::int64_t client_id_ = 0;
     std::string client_address_;
+    std::optional<std::string> node_id_;
+    bool is_unchecked_ = false;  // the router has not yet accepted `node_id_`
+    bool has_ended_on_server_ = false;
     std::uint64_t known_lost_ = 0;  // `endpoint::ever_lost` when this connection last sent CLIENT KILL
     std::deque<request_ptr> in_flight_;
     request_ptr eviction_reading_;  // the last one on this connection, or null
