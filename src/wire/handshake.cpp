@@ -21,15 +21,15 @@ enum class step : std::uint8_t {
     set_name,
     select,
     memory,
+    node_id,
     kill,
     wait,
     multi,
     exec
 };
-constexpr std::array<std::string_view, 13> command_names{
-    "HELLO",          "AUTH",           "CLIENT ID", "CLIENT INFO", "CLIENT SETINFO",
-    "CLIENT SETINFO", "CLIENT SETNAME", "SELECT",    "INFO",        "CLIENT KILL",
-    "WAIT",           "MULTI",          "EXEC"};
+constexpr std::array<std::string_view, 14> command_names{
+    "HELLO",  "AUTH", "CLIENT ID",    "CLIENT INFO", "CLIENT SETINFO", "CLIENT SETINFO", "CLIENT SETNAME",
+    "SELECT", "INFO", "CLUSTER MYID", "CLIENT KILL", "WAIT",           "MULTI",          "EXEC"};
 
 // A user name without a password is sent, too: the server may not require one, and without AUTH the
 // connection would belong to the default user.
@@ -52,6 +52,7 @@ std::vector<step> make_steps(const options& settings, const handshake_request& r
     if (!settings.client_name.empty()) steps.push_back(step::set_name);
     if (settings.db != 0) steps.push_back(step::select);
     if (request.checks_eviction) steps.push_back(step::memory);
+    if (request.asks_node_id) steps.push_back(step::node_id);
     steps.insert(steps.end(), request.lost.size(), step::kill);
     if (request.replicated) steps.push_back(step::wait);
     if (request.exclusive) {
@@ -102,6 +103,13 @@ std::string parse_client_address(std::string_view text) {
     const auto rest = text.substr(begin + before.size());
     const auto address = rest.substr(0, rest.find(" laddr="));
     return address.size() > max_address_length ? std::string{} : std::string(address);
+}
+
+// An ACL may forbid CLUSTER MYID, and some servers do not know it.
+std::optional<std::string> parse_node_id(const reply& reply) {
+    if (reply.is_failure() && reply.text.ends_with("cluster support disabled")) return "";
+    if (reply.type != reply::kind::text || reply.text.empty()) return std::nullopt;
+    return reply.text;
 }
 
 // Servers may shorten a password or change its line breaks, so its beginning counts. A short password counts
@@ -199,6 +207,7 @@ commands make_handshake(const options& settings, const handshake_request& reques
             case step::set_name: out.add("CLIENT", "SETNAME", settings.client_name); break;
             case step::select: out.add("SELECT", settings.db); break;
             case step::memory: out.add("INFO", "memory"); break;
+            case step::node_id: out.add("CLUSTER", "MYID"); break;
             case step::kill: add_kill(out, request.lost[next_kill++]); break;
             case step::wait: add_wait_check(out); break;
             case step::multi: out.add("MULTI"); break;
@@ -240,6 +249,10 @@ result<handshake_result> read_handshake(const options& settings, const handshake
         // An ACL or a proxy may forbid INFO.
         if (steps[i] == step::memory) {
             if (reply.is_text()) handshake.eviction_warning = eviction_warning(parse_info(reply.text));
+            continue;
+        }
+        if (steps[i] == step::node_id) {
+            handshake.node_id = parse_node_id(reply);
             continue;
         }
         // Servers before 7.2 do not know CLIENT SETINFO, and an ACL may forbid it.

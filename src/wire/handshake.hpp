@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -31,6 +32,7 @@ struct handshake_request {
     bool exclusive = false;                    ///< also checks that MULTI and EXEC are allowed
     bool replicated = false;                   ///< also checks that WAIT is allowed
     bool checks_eviction = false;              ///< also reads INFO memory
+    bool asks_node_id = false;                 ///< also sends CLUSTER MYID
     std::vector<lost_client> lost;             ///< to be killed by this handshake
     std::shared_ptr<const wire::login> login;  ///< instead of the user name and password of the options
 };
@@ -44,6 +46,8 @@ struct handshake_result {
     std::string mode;              ///< "standalone", "cluster" or "sentinel"; empty if unknown
     std::string role;              ///< "master" or "replica"; empty if unknown
     std::string eviction_warning;  ///< empty if the server evicts no keys, or if this is unknown
+    /// Its id in its cluster; empty text if it belongs to none. No value if it has not told this.
+    std::optional<std::string> node_id;
 };
 
 commands make_handshake(const options& settings, const handshake_request& request);

@@ -81,11 +81,11 @@ def check_payments(payer, master):
     assert balance_on(master) == START - payer.paid
 
 
-def check_ignored(payer, node, *, seconds=0.5):
-    """Check that the client asks this node for the slots, but does not pay there, although it could."""
+def check_ignored(payer, node, *, seconds=0.5, asked=None):
+    """Check that the client asks this node (or `asked`) for the slots, but does not pay on this node."""
     node.wait_until_ready()
     before = balance_on(node)
-    payer.try_until_asked(node)
+    payer.try_until_asked(asked or node)
     payer.keep_trying(seconds)
     assert balance_on(node) == before
 
@@ -261,8 +261,9 @@ def test_successor_is_a_former_master_by_now(has_seen, pods, host_names, applica
     check_ignored(payer, former)
 
 
+@pytest.mark.parametrize("answering", ["the former master", "its replica"])
 @pytest.mark.parametrize("has_seen", ["nothing", "an answer without the successor"])
-def test_former_master_returns_with_its_other_replica(has_seen, pods, host_names, application):
+def test_former_master_returns_with_its_other_replica(has_seen, answering, pods, host_names, application):
     former, successor, other = nodes = pods.start_cluster(replicas=2)
     host_names.set(NAME, *(each.host for each in nodes))
     payer = Payer(application, f"{NAME}:{pods.port}").open_account()
@@ -279,6 +280,43 @@ def test_former_master_returns_with_its_other_replica(has_seen, pods, host_names
         restart_at_new_address(each, pods)
     other.meet(former)
     wait_until_healthy([former, other], replicas=[other])
+    asked = former if answering == "the former master" else other
+    host_names.set(NAME, asked.host)
+    check_ignored(payer, former, asked=asked)
+
+
+@pytest.mark.parametrize("address", ["one of two behind the name", "that of its successor"])
+def test_former_master_returns_at_an_unusual_address(address, pods, host_names, application):
+    former, successor = pods.start_cluster(replicas=1)
+    host_names.set(NAME, former.host, successor.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    replicate(former, successor)
+    former.kill()
+    successor.take_over()
+    payer.pay()
+    successor.kill()
+    former.move_to(successor.host if address == "that of its successor" else pods.new_host())
+    former.start()
+    host_names.set(NAME, former.host, pods.new_host())  # as with IPv4 and IPv6
+    check_ignored(payer, former)
+
+
+def test_former_master_returns_after_a_takeover_by_a_replica_that_was_never_listed(
+    pods, host_names, application
+):
+    [former] = pods.start_cluster()
+    host_names.set(NAME, former.host, pods.new_host())
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    successor, other = pods.add_replica(former), pods.add_replica(former)
+    wait_until_healthy([former, successor, other], replicas=[successor, other])
+    former.kill()
+    successor.take_over()
+    wait_until_healthy([successor, other], replicas=[other])
+    host_names.set(NAME, other.host)
+    check_payments(payer, successor)
+    successor.kill()
+    other.kill()
+    former.start()
     host_names.set(NAME, former.host)
     check_ignored(payer, former)
 
@@ -310,6 +348,61 @@ def test_removed_replica_becomes_the_master_of_another_cluster(pods, application
     with paused(master, remaining):
         check_ignored(payer, removed, seconds=2.2)
     check_payments(payer, master)
+
+
+# --- an address belongs to the cluster that it was learned from
+
+
+def test_another_cluster_gets_the_address_of_a_master(pods, host_names, application):
+    master, replica = pods.start_cluster(replicas=1)
+    [other] = pods.start_cluster()
+    host_names.set(NAME, master.host, replica.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    Payer(application, other.address).open_account()
+    replicate(master, replica)
+    host_names.set(NAME, replica.host)
+    master.kill()
+    other.kill()
+    other.move_to(master.host)
+    replica.take_over()  # or else it would copy the data of the other server
+    with paused(replica):
+        check_ignored(payer, other.start())
+    check_payments(payer, replica)
+
+
+def test_single_server_gets_the_address_of_a_master(pods, host_names, application):
+    master, replica = pods.start_cluster(replicas=1)
+    host_names.set(NAME, master.host, replica.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    replicate(master, replica)
+    host_names.set(NAME, replica.host)
+    master.kill()
+    replica.take_over()
+    other = pods.start_single_server(master.host)
+    with paused(replica):
+        with pytest.raises(redislock.TimeoutError):
+            payer.client.balance(ACCOUNT, timeout=0.5)  # not None
+        payer.keep_trying(0.5)
+    assert other.calls_of("cluster|myid") > 0
+    assert other.calls_of("evalsha") == other.calls_of("eval") == 0
+    check_payments(payer, replica)
+
+
+def test_new_node_of_the_cluster_gets_the_address_of_its_master(pods, host_names, application):
+    old, replica = pods.start_cluster(replicas=1)
+    host_names.set(NAME, old.host, replica.host)
+    payer = Payer(application, f"{NAME}:{pods.port}").open_account()
+    new = pods.add_replica(old)
+    wait_until_healthy([old, replica, new], replicas=[replica, new])
+    old.kill()
+    new.take_over()
+    wait_until_healthy([new, replica], replicas=[replica])
+    assert replica.run(f"CLUSTER FORGET {old.id}") == new.run(f"CLUSTER FORGET {old.id}") == "OK"
+    new.kill()
+    new.move_to(old.host)
+    wait_until_healthy([new.start(), replica], replicas=[replica])
+    host_names.set(NAME, replica.host)
+    check_payments(payer, new)
 
 
 # --- a removed replica is no successor

@@ -1,5 +1,5 @@
-// The backend for several servers: a cluster, or a master behind Sentinels. It knows which server has which
-// hash slot, and passes each request on to the `server_backend` of the right one.
+// The backend for several servers: a cluster, or a master behind Sentinels. It passes each request on to the
+// `server_backend` that its `locator` names, and keeps those whose server is not known yet.
 //
 // A server refuses a request for a slot that it does not have, and names the right server. It applies
 // nothing, so it is always safe to send the request again.
@@ -11,22 +11,20 @@
 #include <string>
 #include <vector>
 
-#include "engine/cluster/discovery.hpp"
 #include "engine/cluster/failovers.hpp"
+#include "engine/cluster/locator.hpp"
 #include "engine/cluster/node_list.hpp"
-#include "engine/cluster/sentinel_list.hpp"
-#include "engine/connections/server_backend.hpp"
 #include "engine/operations/channel.hpp"
 #include "engine/operations/router.hpp"
-#include "types/hash_slot.hpp"
 
 namespace redislock::engine {
+
+class cluster_locator;
 
 class routed_backend final : public backend,
                              private channel,
                              private router,
-                             private discovery_listener,
-                             private subscriber,
+                             private locator_owner,
                              private timer {
 public:
     /// Fails if TLS is required but cannot be set up. Does not connect.
@@ -36,9 +34,9 @@ public:
 
     channel& shared() override { return *this; }
     const backend* server_of(std::string_view key) override;
-    std::vector<backend*> masters() override;
-    std::vector<backend*> replicas() override;
-    bool has_slots() const noexcept override { return !slots_.empty(); }
+    std::vector<backend*> masters() override { return servers_of(locator_->masters()); }
+    std::vector<backend*> replicas() override { return servers_of(locator_->replicas()); }
+    bool has_slots() const noexcept override { return cluster_ != nullptr; }
     std::uint32_t failovers() const noexcept override { return failovers_; }
     std::unique_ptr<channel> make_exclusive(std::string_view key) override;
     std::unique_ptr<subscription> subscribe(std::string topic, engine::subscriber& receiver) override;
@@ -48,8 +46,8 @@ public:
     std::string name() const override { return common_.settings.redacted(); }
     const wire::options* settings() const noexcept override { return &common_.settings; }
 
-    /// Only for a cluster, see `discovery::read_topology`.
-    std::shared_ptr<const topology_reading> read_topology() { return discovery_.read_topology(); }
+    /// Null unless the servers are known to be a cluster.
+    cluster_locator* cluster() noexcept { return cluster_; }
 
 private:
     struct delayed_request {
@@ -58,6 +56,8 @@ private:
     };
 
     routed_backend(engine::loop& loop, endpoint common);
+    result<done> use_sentinels();
+    void use_cluster();
 
     // channel
     void send(request_ptr request) override;
@@ -70,75 +70,44 @@ private:
     void on_refusal(endpoint& server, const wire::refusal& refusal) override;
     bool resend(endpoint& server, request_ptr& request, const wire::refusal& refusal) override;
     void on_unavailable(endpoint& server) override;
+    void on_lookup(endpoint& server) override;
     void on_cluster_detected() override;
-    bool has_others() const noexcept override { return !slots_.empty() || !sentinels_.empty(); }
+    bool has_others() const noexcept override { return has_others_; }
+    bool needs_node_ids() const noexcept override { return has_slots(); }
+    bool may_use(endpoint& server, const std::string& node_id) override;
     bool failed_over_recently() const noexcept override;
-    // discovery_listener
-    std::vector<server_backend*> start_round() override;
-    server_backend* possible_successor() override;
-    void on_promoted(server_backend& successor, const std::vector<wire::slot_range>& ranges) override;
-    topology_answer on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) override;
-    void on_no_slots(server_backend& source) override;
-    bool on_service(server_backend& source, const wire::monitored_service& service) override;
-    bool is_complete() const noexcept override { return waiting_.empty(); }
-    void on_no_answer(const error& reason) override;
-    // subscriber, for messages of Sentinels
-    void on_message(std::string_view payload) override;
-    void on_subscribed() override { discovery_.start(); }
-    void on_unsubscribed(const error& /*reason*/) override {}
+    // locator_owner
+    void apply(const route_change& change) override;
+    void send_waiting() override;
+    bool has_waiting() const noexcept override { return !waiting_.empty(); }
+    void on_no_answer(const error& reason, bool may_answer) override;
 
     void on_timer() override;
-    node* find(std::string_view key) const noexcept {
-        return slots_.empty() ? master_ : slots_[hash_slot(key)];
-    }
-    /// The server for a request; null if it is not known yet. Fails if the keys are in different slots.
-    result<node*> choose(const pending_request& request);
-    node* random_master();
-    static channel& channel_for(const pending_request& request, node& target) noexcept;
-    static void pass(request_ptr request, node& target);
+    std::vector<backend*> servers_of(const std::vector<node_number>& nodes);
+    node_number master_of(std::string_view key) const noexcept;
+    /// The server for a request; `no_node` if it is not known yet. Fails if the keys are in different slots.
+    result<node_number> choose(const pending_request& request);
+    channel& channel_for(const pending_request& request, node_number target) noexcept;
+    void pass(request_ptr request, node_number target);
     void delay(request_ptr request);
     void wake_at(nanos at);
-    void replace_master(node& old_master, node& successor);
-    void replace_in_place(node& master, nanos noticed_at);
-    void resolve_again(node& server);
-    void reconnect(node& server, nanos pause);
-    void ignore_replies_of(node& old_master, node& successor);
-    void record_failover(node& old_master, node& successor);
-    void apply_failovers();
+    void apply_reported_failovers();
     void send_queued_again();
-    bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
-    bool believes(const claim& claimed, const node& master);
-    std::vector<node*> slots_in(server_backend& source, const std::vector<wire::slot_range>& ranges);
-    bool omits_new_master(const std::vector<node*>& slots);
-    void notify_removed_nodes();
-    bool failed_recently(const node& server) const noexcept;
-    void set_replicas(node& master, const std::vector<wire::server_address>& replicas,
-                      const endpoint& source);
-    bool switch_master(node& successor);
-    bool follow(server_backend& source, const wire::monitored_service& service);
-    /// Whether requests must wait, because Sentinels may have announced a failover while the loop was idle.
-    bool doubts_master() const noexcept {
-        return checks_master_ || (!sentinels_.empty() && loop_.was_idle());
-    }
-    void end_check();
-    void send_waiting();
 
     engine::loop& loop_;
     endpoint common_;  // the settings that all servers share
     node_list nodes_;
-    sentinel_list sentinels_;
-    node* master_ = nullptr;            // has all keys if there are no slots
-    node* old_master_ = nullptr;        // the one before `master_`
-    std::vector<node*> slots_;          // of a cluster, by hash slot; null: unknown
-    std::vector<std::uint16_t> moved_;  // slots that were redirected since the last refresh
-    std::deque<request_ptr> waiting_;   // until their server is known
-    bool checks_master_ = false;        // from an old announcement until the Sentinels have answered
+    std::unique_ptr<locator> locator_ = std::make_unique<locator>();
+    cluster_locator* cluster_ = nullptr;  // the same object, if it is one
+    bool has_others_ = false;             // `locator_` is not that of a single server
+
+    std::deque<request_ptr> waiting_;       // until their server is known
+    std::vector<delayed_request> delayed_;  // refused, and sent again by the timer
+    std::vector<node_number> demoted_;      // when the timer fires, their replies are ignored
     std::uint32_t failovers_ = 0;
-    const failover* known_failover_ = last_failover();  // the last one that `apply_failovers` has read
-    nanos failed_over_at_ = -60 * second;               // the last time
-    std::vector<node*> demoted_;                        // when the timer fires, their replies are ignored
-    std::vector<delayed_request> delayed_;              // refused, and sent again by the timer
-    discovery discovery_;
+    bool applies_reports_ = false;
+    const failover* known_failover_ =
+        last_failover();  // the last one that `apply_reported_failovers` has read
 };
 
 }  // namespace redislock::engine

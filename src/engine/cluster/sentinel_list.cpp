@@ -47,7 +47,7 @@ std::vector<server_backend*> sentinel_list::servers() const {
 std::vector<server_backend*> sentinel_list::add_missing(const sentinel_answer& answer) {
     std::vector<server_backend*> added;
     for (const auto& named : answer.service.sentinels) {
-        const auto address = nodes_.resolve(answer.source->endpoint(), named);
+        const auto address = addresses_.resolve(answer.source->endpoint().settings.host, named);
         const auto found = std::find_if(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
             return has_address(known.server->endpoint(), address);
         });
@@ -69,7 +69,7 @@ bool sentinel_list::names(const sentinel_answer& answer, const sentinel& named) 
     return answer.source != named.server.get() &&
            std::any_of(listed.begin(), listed.end(), [&](const wire::server_address& address) {
                return has_address(named.server->endpoint(),
-                                  nodes_.resolve(answer.source->endpoint(), address));
+                                  addresses_.resolve(answer.source->endpoint().settings.host, address));
            });
 }
 

@@ -9,7 +9,7 @@
 #include <span>
 #include <vector>
 
-#include "engine/cluster/node_list.hpp"
+#include "engine/cluster/address_book.hpp"
 #include "engine/connections/server_backend.hpp"
 #include "wire/sentinel.hpp"
 #include "wire/topology.hpp"
@@ -24,9 +24,9 @@ struct sentinel_answer {
 class sentinel_list final : private timer {
 public:
     /// `subscriber` receives the announcements. `client` has the settings of the user.
-    sentinel_list(engine::loop& loop, const wire::options& client, node_list& nodes,
+    sentinel_list(engine::loop& loop, const wire::options& client, const address_book& addresses,
                   engine::subscriber& subscriber)
-        : loop_(loop), client_(client), nodes_(nodes), subscriber_(subscriber) {}
+        : loop_(loop), client_(client), addresses_(addresses), subscriber_(subscriber) {}
 
     /// Adds a Sentinel of the URL. Fails if TLS is required but cannot be set up. Does not connect.
     result<done> add_from_url(const wire::server_address& address);
@@ -42,7 +42,6 @@ public:
     /// Subscribes to the announcements of those that were added.
     void subscribe();
 
-    bool empty() const noexcept { return sentinels_.empty(); }
     /// Without the forgotten ones. The pointers stay valid.
     std::vector<server_backend*> servers() const;
     const endpoint& first() const noexcept { return sentinels_.front().server->endpoint(); }
@@ -65,7 +64,7 @@ private:
 
     engine::loop& loop_;
     const wire::options& client_;
-    node_list& nodes_;
+    const address_book& addresses_;
     engine::subscriber& subscriber_;
     std::deque<sentinel> sentinels_;  // those of the URL first
 };

@@ -153,13 +153,33 @@ void connection::handle_reply(wire::reply& reply) {
 }
 
 bool connection::take_first(std::deque<request_ptr>& queue, nanos now) {
-    const bool is_forbidden = endpoint_.eviction.forbids(*queue.front(), endpoint_.settings);
+    const bool is_misdirected = is_unchecked_ && !queue.front()->options.about_cluster && is_stranger();
+    const bool is_forbidden =
+        !is_misdirected && endpoint_.eviction.forbids(*queue.front(), endpoint_.settings);
     if (is_forbidden && is_reading_eviction(now)) return false;
     request_ptr first = std::move(queue.front());
     queue.pop_front();
-    if (is_forbidden) first->fail(endpoint_.eviction.refusal(endpoint_.settings));
+    if (is_misdirected) turn_away(std::move(first));
+    else if (is_forbidden) first->fail(endpoint_.eviction.refusal(endpoint_.settings));
     else enqueue(std::move(first), now);
     return true;
+}
+
+// A later reading of the slots can show that the server is a new node of the cluster.
+bool connection::is_stranger() {
+    is_unchecked_ = node_id_ && !endpoint_.router->may_use(endpoint_, *node_id_);
+    return is_unchecked_;
+}
+
+// Replies in place of the server, as for a slot that is unavailable. So the owner sends the request again
+// later, and the router reads the slots meanwhile.
+void connection::turn_away(request_ptr request) {
+    wire::reply refusal;
+    refusal.type = wire::reply::kind::failure;
+    refusal.text =
+        "TRYAGAIN " + endpoint_.settings.redacted() + " is not the node that the cluster has listed";
+    request->replies.assign(request->batch.commands.count(), refusal);
+    owner_->on_replies(*this, std::move(request));
 }
 
 // Begins a reading if one is due.
@@ -460,7 +480,7 @@ void connection::on_wake() {
         return;
     }
     endpoint_.addresses = *found;
-    if (found->size() > 1) endpoint_.had_several_addresses = true;
+    if (endpoint_.router != nullptr) endpoint_.router->on_lookup(endpoint_);
     last_error_.message = "no answer";
     renew_connect_timeout();
     connect(std::move(*found));
@@ -505,6 +525,7 @@ void connection::start_handshake() {
     handshake_.exclusive = exclusive_;
     handshake_.replicated = owner_->needs_wait();
     handshake_.checks_eviction = endpoint_.settings.checks_eviction && endpoint_.eviction.is_outdated;
+    handshake_.asks_node_id = endpoint_.router != nullptr && endpoint_.router->needs_node_ids();
     handshake_.lost = endpoint_.lost;  // see `kill_lost_clients`
     known_lost_ = endpoint_.ever_lost;
     if (authentication_) handshake_.login = authentication_->take();
@@ -562,6 +583,8 @@ void connection::finish_handshake() {
     handshake_ = {};
     replies_.clear();
     client_id_ = handshake->client_id;
+    node_id_ = handshake->node_id;
+    is_unchecked_ = node_id_.has_value();
     // With NAT or a proxy, the server sees another address than the local one.
     client_address_ = handshake->address.empty() ? transport_->local_address() : handshake->address;
     endpoint_.ever_connected = true;

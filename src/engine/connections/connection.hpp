@@ -4,6 +4,7 @@
 
 #include <deque>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -42,7 +43,6 @@ struct endpoint {
     eviction_check eviction;
     engine::router* router = nullptr;    ///< if there can be several servers
     std::vector<std::string> addresses;  ///< the numeric addresses of the host
-    bool had_several_addresses = false;  ///< in any lookup so far
     bool master_only = false;            ///< refuse to use a server that has become a replica
 
     /// Whether another attempt is pointless after a connection has failed for this reason: if none has ever
@@ -88,6 +88,8 @@ public:
 
     std::uint64_t id() const noexcept { return id_; }
     bool ready() const noexcept { return state_ == state::ready; }
+    /// See `wire::handshake_result::node_id`.
+    const std::optional<std::string>& node_id() const noexcept { return node_id_; }
     /// Why the connection is not ready.
     const std::string& last_error() const noexcept { return last_error_.message; }
     bool empty() const noexcept { return in_flight_.empty(); }
@@ -102,8 +104,8 @@ public:
         return in_flight_.empty() ? never : in_flight_.front()->delivery.sent_at;
     }
 
-    /// Removes the first request from `queue`, and buffers it or fails it, see `eviction_check`. Returns
-    /// false if it has to stay in the queue until the next reply has arrived.
+    /// Removes the first request from `queue`, and buffers it, unless `eviction_check` or `router::may_use`
+    /// forbids that. Returns false if it has to stay in the queue until the next reply has arrived.
     bool take_first(std::deque<request_ptr>& queue, nanos now);
     /// Buffers a request; `flush` sends it. `now` is the loop's time.
     void enqueue(request_ptr request, nanos now);

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <optional>
 #include <span>
+#include <string>
 
 #include "engine/loop/pending_request.hpp"
 #include "wire/topology.hpp"
@@ -19,6 +20,13 @@ public:
     /// Sends a refused request again, to another server or later. Returns false if the same
     /// server should get it again.
     virtual bool resend(endpoint& server, request_ptr& request, const wire::refusal& refusal) = 0;
+    /// `server.addresses` has new contents.
+    virtual void on_lookup(endpoint& server) = 0;
+    /// Whether a handshake asks for the id that the server has in its cluster.
+    virtual bool needs_node_ids() const noexcept = 0;
+    /// Whether the server with this id may get other requests than questions about the cluster. If not, it
+    /// may belong to another deployment. The id is empty if the server belongs to no cluster.
+    virtual bool may_use(endpoint& server, const std::string& node_id) = 0;
     /// A server has said that it belongs to a cluster.
     virtual void on_cluster_detected() = 0;
     /// Whether another server can become the master.

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "change.hpp"
+#include "engine/cluster/cluster_locator.hpp"
 #include "engine/cluster/routed_backend.hpp"
 #include "scripted_peer.hpp"
 
@@ -587,7 +588,7 @@ TEST_F(balancer, idle_connection_is_probed_while_a_question_is_unanswered) {
     pass(second);
     server_connection& first = *front.connections[0].connection;
     ann.stalls = true;
-    static_cast<routed_backend&>(client.server()).read_topology();
+    static_cast<routed_backend&>(client.server()).cluster()->read_topology();
     client.pump(0);
     ASSERT_EQ(first.commands(), "CLUSTER SLOTS");
     first.reply(ann.slots);

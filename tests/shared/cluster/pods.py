@@ -130,6 +130,10 @@ class Pods:
         wait_until_healthy([master, replica], replicas=[replica])
         return replica
 
+    def start_single_server(self, host):
+        """Start a server without cluster support at this address."""
+        return self._start(None, host, [], {"cluster-enabled": "no"})
+
     def _start(self, node_id, host, layout, config=None):
         node = Pod(node_id, host, list(layout), config or {}, port=self.port, program=self._program)
         self._started.append(node)

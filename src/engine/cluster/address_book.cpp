@@ -1,0 +1,69 @@
+#include "engine/cluster/address_book.hpp"
+
+namespace redislock::engine {
+
+node_number address_book::find(const wire::server_address& address) const noexcept {
+    for (node_number node = 0; node < size(); ++node) {
+        if (entries_[node].address == address) return node;
+    }
+    return no_node;
+}
+
+node_number address_book::add(const wire::server_address& address) {
+    if (const node_number known = find(address); known != no_node) return known;
+    entries_.emplace_back().address = address;
+    return size() - 1;
+}
+
+void address_book::add_from_url(const wire::server_address& address) {
+    entries_[add(address)].is_from_url = true;
+}
+
+node_number address_book::expect(const wire::server_address& address) {
+    const node_number node = add(address);
+    entries_[node].is_expected = true;
+    return node;
+}
+
+void address_book::expect_all() noexcept {
+    for (entry& known : entries_) known.is_expected = true;
+}
+
+void address_book::store_lookup(node_number node, std::vector<std::string> ip_addresses) {
+    if (ip_addresses.size() > 1) entries_[node].had_several_addresses = true;
+    entries_[node].ip_addresses = std::move(ip_addresses);
+}
+
+// Servers usually name each other by IP address. If the user has named the same server by a host name, that
+// name is used. A name with several addresses could lead to another server.
+wire::server_address address_book::resolve(const std::string& source_host,
+                                           wire::server_address address) const {
+    if (address.host.empty()) address.host = source_host;
+    if (const auto mapped = address_map_.find(wire::to_text(address)); mapped != address_map_.end())
+        return wire::parse_address(mapped->second).value_or(address);
+    for (const entry& known : entries_) {
+        const bool has_only_this =
+            known.ip_addresses.size() == 1 && known.ip_addresses.front() == address.host;
+        if (has_only_this && !stands_for_no_server(known)) return {known.address.host, address.port};
+    }
+    return address;
+}
+
+// A headless service lists the pods that run. While it lists only one, it must not become that pod's name,
+// because the client would trust whatever the name leads to later.
+bool address_book::stands_for_no_server(const entry& name) const noexcept {
+    return name.had_several_addresses && !has_sentinels_;
+}
+
+wire::server_address address_book::address_behind(node_number node) const {
+    const entry& asked = entries_[node];
+    if (!stands_for_no_server(asked) || asked.ip_addresses.size() != 1) return asked.address;
+    return resolve(asked.address.host, {asked.ip_addresses.front(), asked.address.port});
+}
+
+bool address_book::has_name_with_several_addresses() const noexcept {
+    return std::any_of(entries_.begin(), entries_.end(),
+                       [](const entry& known) { return known.had_several_addresses; });
+}
+
+}  // namespace redislock::engine

@@ -1,0 +1,35 @@
+// What has to happen to connections and requests after the client has learned something about its servers.
+// Plain data; `routed_backend::apply` acts on it.
+#pragma once
+
+#include <vector>
+
+#include "engine/cluster/address_book.hpp"
+#include "types/clock.hpp"
+
+namespace redislock::engine {
+
+/// After a failover, some nodes and Sentinels name the old master for this long.
+inline constexpr nanos outdated_for = 3 * second;
+/// A time before all events.
+inline constexpr nanos long_ago = -60 * second;
+
+struct route_change {
+    struct replacement {
+        node_number old_master;
+        node_number successor;
+    };
+
+    std::vector<replacement> failovers;
+    bool tells_other_loops = true;  ///< of these failovers, see failovers.hpp
+
+    std::vector<node_number> distrusted;   ///< no longer masters: their replies do not count
+    std::vector<node_number> demoted;      ///< the same, but the replies that have arrived are read first
+    std::vector<node_number> emptied;      ///< their slots were moved: silent connections are closed
+    std::vector<node_number> reconnected;  ///< a new connection may reach another server
+    std::vector<node_number> unlisted;     ///< neither masters nor replicas: subscriptions leave them
+
+    bool has_new_routes = false;  ///< all requests that are not in flight choose their server again
+};
+
+}  // namespace redislock::engine

@@ -1,0 +1,387 @@
+// Seeded random histories of a cluster, with a client whose `cluster_map` is real. Two properties are
+// checked:
+//
+// - Safety: a running client does not turn to a former master, so it never pays there after it has seen the
+//   successor. It may stay with a master whose replacement it has missed.
+// - Recovery: when the cluster is healthy again, the client finds each master.
+//
+// Each exception is a named condition here, and is stated in docs/reference/guarantees-servers.md.
+// REDISLOCK_SEED chooses other histories, and REDISLOCK_LONG=1 more of them.
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "model_client.hpp"
+
+namespace redislock::engine {
+namespace {
+
+using pod = model_cluster::pod;
+using evidence = model_client::evidence;
+
+class history {
+public:
+    explicit history(std::uint64_t seed) : random_(seed), cluster_(chance(2) ? 1 : 3, chance(4)) {
+        const bool adds_replicas_later = chance(5);
+        if (!adds_replicas_later) add_replicas();
+        std::vector<std::string> url{model_client::service};
+        has_name_ = !chance(4);
+        if (!has_name_) url = {cluster_.pods.front().host};
+        client_.emplace(cluster_, url, random_);
+        client_->knows_ids = !chance(4);
+        client_->is_dual_stack = chance(4);
+        client_->on_evidence = [this](const evidence& told, bool is_accepted) {
+            on_evidence(told, is_accepted);
+        };
+        log(std::to_string(cluster_.truth.size()) + " shards; URL " + url.front() +
+            (client_->knows_ids ? "" : "; no CLUSTER MYID") + (client_->is_dual_stack ? "; dual stack" : ""));
+        shards_.resize(cluster_.truth.size());
+        pay_everywhere();
+        if (adds_replicas_later) add_replicas();
+    }
+
+    /// Returns what has gone wrong, step by step; empty if nothing has.
+    std::string run() {
+        for (int step = 0; step < 14 && failure_.empty(); ++step) {
+            client_->now += static_cast<nanos>(random_.below(4)) * second;
+            change_cluster();
+            if (chance(6)) is_idle_ = !is_idle_;
+            if (!is_idle_ && chance(3)) client_->read_slots();
+            if (!is_idle_) pay_everywhere();
+        }
+        if (failure_.empty()) check_recovery();
+        return failure_.empty() ? "" : steps_ + failure_;
+    }
+
+    /// How often each exception has excused the client, and how often it needed none.
+    static inline std::map<std::string, int> counts;
+
+private:
+    // What the test knows of the client, independently of the map.
+    struct shard_record {
+        node_number node = no_node;                 // that the client takes for the master
+        int newest_epoch = 0;                       // of a master on which it has paid
+        std::size_t most_replicas = 0;              // that it has seen together
+        std::string master_id;                      // that the client expects there
+        std::map<std::string, std::string> listed;  // the ids in the last accepted answer, by host
+        std::set<std::string> ever_listed;
+        std::set<std::string>
+            replaced;        // masters whose replacement it has noticed, and that it has not seen since
+        std::string excuse;  // if `node` leads to a former master
+        bool has_turned_to_former = false;
+
+        bool has_listed(const std::string& id) const {
+            return std::any_of(listed.begin(), listed.end(),
+                               [&](const auto& entry) { return entry.second == id; });
+        }
+        std::string id_at(const std::string& host) const {
+            return listed.contains(host) ? listed.at(host) : "";
+        }
+    };
+
+    bool chance(std::uint64_t one_in) { return random_.below(one_in) == 0; }
+    void log(const std::string& step) { steps_ += step + "\n"; }
+    static std::string name(const pod& one) { return one.id + " at " + one.host; }
+
+    // ---- The cluster
+
+    void add_replicas() {
+        const std::uint64_t replicas = random_.below(3);
+        for (std::size_t shard = 0; shard < cluster_.truth.size(); ++shard) {
+            for (std::uint64_t i = 0; i < replicas; ++i) cluster_.add_pod(shard);
+        }
+        log("each shard gets " + std::to_string(replicas) + " replicas");
+    }
+
+    // Most events concern the first shard, so that they meet.
+    pod& any_pod() {
+        for (;;) {
+            pod& chosen = cluster_.pods[random_.below(cluster_.pods.size())];
+            if (!chosen.is_removed && (chosen.shard == 0 || chance(6))) return chosen;
+        }
+    }
+
+    void change_cluster() {
+        pod& chosen = any_pod();
+        switch (random_.below(12)) {
+            case 0: stop(chosen); break;
+            case 1:
+                for (pod& each : cluster_.pods) stop(each);
+                break;
+            case 2:
+            case 3:
+            case 4: start(chosen); break;
+            case 5:
+            case 6: take_over(chosen); break;
+            case 7: disturb(chosen); break;
+            case 8:
+                log("gossip");
+                cluster_.gossip();
+                break;
+            case 9:
+                log("the timeouts expire");
+                cluster_.notice_failures();
+                break;
+            case 10: heal(); break;
+            default: replace_replica(chosen);
+        }
+    }
+
+    void stop(pod& stopped) {
+        if (stopped.runs) log(name(stopped) + " stops");
+        cluster_.stop(stopped);
+    }
+
+    void start(pod& started) {
+        if (started.runs || started.is_removed) return;
+        pod& other = any_pod();
+        if (!other.runs && chance(4)) std::swap(started.host, other.host);
+        else if (!chance(4)) started.host = cluster_.new_host();
+        const bool uses_backup = chance(10);
+        if (uses_backup) started.file = started.backup;
+        started.has_old_file = started.has_old_file || uses_backup;
+        started.runs = true;
+        log(name(started) + " starts" + (uses_backup ? " from an old file" : ""));
+        if (chance(2)) return;
+        log("gossip");
+        cluster_.gossip();
+    }
+
+    void disturb(pod& chosen) {
+        if (!chosen.runs) return;
+        bool& fault = chance(2) ? chosen.is_stalled : chosen.is_cut_off;
+        fault = !fault;
+        log(name(chosen) + (chosen.is_stalled ? " is stalled" : " runs") +
+            (chosen.is_cut_off ? ", cut off" : ""));
+    }
+
+    void take_over(pod& replica) {
+        pod& master = cluster_.pods[cluster_.truth[replica.shard].master];
+        if (!replica.answers() || cluster_.master_of(replica) != cluster_.number_of(master) ||
+            &master == &replica)
+            return;
+        if (cluster_.reaches(master, replica) && !chance(3)) stop(master);
+        const bool is_planned = cluster_.reaches(master, replica);
+        cluster_.take_over(replica);
+        log(name(replica) + " takes over" + (is_planned ? ", planned" : ""));
+        if (is_planned) cluster_.gossip();
+    }
+
+    void heal() {
+        for (pod& each : cluster_.pods) {
+            each.is_stalled = each.is_cut_off = false;
+            if (each.runs || each.is_removed) continue;
+            each.host = chance(2) ? each.host : cluster_.new_host();
+            each.runs = true;
+            log(name(each) + " starts");
+        }
+        // A failover is lost if the only pod that knew of it has started from an old file.
+        for (std::size_t shard = 0; shard < cluster_.truth.size(); ++shard)
+            cluster_.pods[cluster_.truth[shard].master].file.reigns[shard] = cluster_.truth[shard];
+        log("the cluster is healthy");
+        cluster_.gossip();
+    }
+
+    void replace_replica(const pod& chosen) {
+        const std::size_t number = cluster_.number_of(chosen);
+        const std::size_t shard = chosen.shard;
+        heal();
+        if (cluster_.truth[shard].master != number && chance(2)) {
+            log(name(chosen) + " is removed");
+            cluster_.remove(cluster_.pods[number]);
+        }
+        if (cluster_.replicas_in(shard) >= 2 || chance(2)) return;
+        cluster_.add_pod(shard);
+        log(name(cluster_.pods.back()) + " is added to shard " + std::to_string(shard));
+    }
+
+    // ---- Safety
+
+    void pay_everywhere() {
+        for (std::size_t shard = 0; shard < shards_.size() && failure_.empty(); ++shard) {
+            const pod* const paid = client_->pay(shard);
+            if (paid == nullptr) continue;
+            if (shard == 0) log("  the client pays on " + name(*paid));
+            if (cluster_.is_former_master(*paid)) check_loss(*paid, shards_[shard]);
+            shards_[shard].newest_epoch =
+                std::max(shards_[shard].newest_epoch, paid->file.reigns[shard].epoch);
+        }
+    }
+
+    void check_loss(const pod& former, const shard_record& record) {
+        const bool has_seen_successor = former.file.reigns[former.shard].epoch < record.newest_epoch;
+        if (!has_seen_successor && !record.has_turned_to_former) return;
+        const std::string excuse =
+            record.has_turned_to_former ? record.excuse : excuse_for_address(former, record);
+        if (excuse.empty()) failure_ = "LOSS: the client has paid on the former master " + name(former);
+        ++counts["loss: " + excuse];
+    }
+
+    void on_evidence(const evidence& told, bool is_accepted) {
+        const char* const kinds[] = {"CLUSTER SLOTS", "ROLE", "MOVED"};
+        log("  " + name(told.source) + " answers " + kinds[static_cast<int>(told.kind)] +
+            (is_accepted ? "" : ": refused"));
+        if (!is_accepted) return;
+        const bool is_unexpected = told.source.id != shards_[told.source.shard].id_at(told.source.host);
+        if (told.kind == evidence::kind::role && !client_->knows_ids && is_unexpected)
+            has_mistaken_node_ = true;
+        const auto ranges = cluster_.slots_of(told.source);
+        for (std::size_t shard = 0; shard < shards_.size(); ++shard) {
+            shard_record& record = shards_[shard];
+            const node_number node = client_->map().master_of(model_cluster::first_slot(shard));
+            if (const node_number before = std::exchange(record.node, node); before != node) {
+                const pod& named = cluster_.pods[told.source.file.reigns[shard].master];
+                record.has_turned_to_former =
+                    before != no_node && cluster_.truth[shard].master != cluster_.number_of(named);
+                record.excuse = excuse_for_turn(told, named, ranges[shard], record);
+                if (before != no_node && named.id != record.master_id)
+                    record.replaced.insert(std::exchange(record.master_id, named.id));
+            }
+            if (told.kind == evidence::kind::slots) note_listing(ranges[shard], record);
+        }
+    }
+
+    static void note_listing(const wire::slot_range& range, shard_record& record) {
+        record.most_replicas = std::max(record.most_replicas, range.replicas.size());
+        record.master_id = range.master.id;
+        record.listed = {{range.master.address.host, range.master.id}};
+        for (const auto& replica : range.replicas) record.listed.emplace(replica.address.host, replica.id);
+        for (const auto& [host, id] : record.listed) {
+            record.ever_listed.insert(id);
+            record.replaced.erase(id);
+        }
+    }
+
+    // The client has not changed its route, but a former master has got that address.
+    std::string excuse_for_address(const pod& former, const shard_record& record) const {
+        if (!client_->knows_ids) return "without CLUSTER MYID, a former master gets the master's address";
+        if (former.has_old_file) return "a node starts from an old file";
+        const bool has_noticed_takeover = record.replaced.contains(former.id);
+        return has_noticed_takeover ? "" : "the successor has answered at the former master's address";
+    }
+
+    // The client has turned to the former master `named`.
+    std::string excuse_for_turn(const evidence& told, const pod& named, const wire::slot_range& range,
+                                const shard_record& record) const {
+        if (told.source.has_old_file || named.has_old_file) return "a node starts from an old file";
+        if (told.kind != evidence::kind::slots && !client_->knows_ids &&
+            told.source.id != record.id_at(told.source.host))
+            return "without CLUSTER MYID, a former master gets the master's address";
+        const bool is_own_word = &told.source == &named;
+        const bool has_seen_successor = record.replaced.contains(named.id);
+        if (told.is_from_master || (told.is_from_known_node && !is_own_word))
+            return "a known node has missed the takeover, too";
+        if (has_seen_successor) return "";
+        if (record.id_at(named.host) == named.id && named.id != record.master_id)
+            return "a known replica has taken over, and was replaced again";
+        if (!record.ever_listed.contains(named.id))
+            return "a node that the client has never seen was replaced";
+        const std::size_t shown = is_own_word && client_->knows_ids
+                                      ? std::min(range.replicas.size(), named.links.size())
+                                      : range.replicas.size();
+        if (shown > 0 && shown >= record.most_replicas)
+            return "as many replicas are shown as the client has seen";
+        if (record.most_replicas > 0) return "";
+        if (shards_.size() > 1)
+            return has_reached_node(named) || !is_own_word
+                       ? "a master without known replicas has reached a node"
+                       : "";
+        return client_->addresses().has_name_with_several_addresses() ? ""
+                                                                      : "the cluster seems to have one node";
+    }
+
+    // Before or after its last restart.
+    bool has_reached_node(const pod& former) const {
+        if (former.heard.size() > 1) return true;
+        const auto ranges = cluster_.slots_of(former);
+        for (std::size_t shard = 0; shard < shards_.size(); ++shard) {
+            const wire::listed_node& master = ranges[shard].master;
+            if (shard != former.shard && shards_[shard].id_at(master.address.host) != master.id) return true;
+        }
+        return false;
+    }
+
+    // ---- Recovery
+
+    void check_recovery() {
+        heal();
+        for (std::size_t shard = 0; shard < shards_.size(); ++shard) {
+            while (cluster_.replicas_in(shard) < 2) cluster_.add_pod(shard);
+        }
+        log("each shard has 2 replicas");
+        for (std::size_t shard = 0; shard < shards_.size() && failure_.empty(); ++shard) {
+            const pod* paid = nullptr;
+            for (int call = 0; call < 200 && paid == nullptr; ++call) paid = client_->pay(shard);
+            const std::string excuse = paid == nullptr ? excuse_for_outage() : "none";
+            if (excuse.empty())
+                failure_ = "OUTAGE: the client does not find the master of shard " + std::to_string(shard);
+            ++counts["outage: " + excuse];
+        }
+    }
+
+    std::string excuse_for_outage() const {
+        const address_book& known = client_->addresses();
+        bool reaches_pod = has_name_;
+        for (node_number node = 0; node < known.size(); ++node)
+            reaches_pod = reaches_pod || cluster_.at(known[node].address.host) != nullptr;
+        if (!reaches_pod) return "no known address is in use";
+        if (!has_name_ && has_two_masters_at_one_address())
+            return "the last answer has listed two masters at one address";
+        if (has_mistaken_node_) return "without CLUSTER MYID, the client has taken one node for another";
+        for (const model_cluster::reign& present : cluster_.truth) {
+            const pod& master = cluster_.pods[present.master];
+            const shard_record& record = shards_[master.shard];
+            const auto is_successor = [&](const pod& one) {
+                return one.id == record.master_id && !one.is_removed;
+            };
+            const bool can_hear_successor =
+                has_name_ && client_->knows_ids &&
+                std::any_of(cluster_.pods.begin(), cluster_.pods.end(), is_successor);
+            const auto is_left = [&](const pod& one) { return !one.is_removed && record.has_listed(one.id); };
+            if (std::none_of(cluster_.pods.begin(), cluster_.pods.end(), is_left))
+                return "no node of a shard's last list is left";
+            if (record.replaced.contains(master.id) && !can_hear_successor)
+                return "a failback that the successor cannot confirm";
+        }
+        return "";
+    }
+
+    bool has_two_masters_at_one_address() const {
+        std::set<node_number> nodes;
+        for (const shard_record& record : shards_) nodes.insert(record.node);
+        return nodes.size() < shards_.size();
+    }
+
+    random_source random_;
+    model_cluster cluster_;
+    std::optional<model_client> client_;
+    std::vector<shard_record> shards_;
+    bool has_name_ = true;
+    bool is_idle_ = false;
+    bool has_mistaken_node_ = false;
+    std::string steps_;
+    std::string failure_;
+};
+
+std::uint64_t number_in(const char* variable, std::uint64_t fallback) {
+    const char* const text = std::getenv(variable);  // NOLINT(concurrency-mt-unsafe): no other thread runs
+    return text == nullptr ? fallback : std::strtoull(text, nullptr, 10);
+}
+
+TEST(cluster_simulation, client_turns_to_no_former_master_and_recovers) {
+    const std::uint64_t first = number_in("REDISLOCK_SEED", 1) << 24U;
+    const std::uint64_t histories = number_in("REDISLOCK_LONG", 0) == 1 ? 100'000 : 3000;
+    for (std::uint64_t seed = first; seed < first + histories; ++seed) {
+        const std::string failure = history(seed).run();
+        ASSERT_TRUE(failure.empty()) << "history " << seed << ":\n" << failure;
+    }
+    for (const auto& [excuse, count] : history::counts) RecordProperty(excuse, count);
+}
+
+}  // namespace
+}  // namespace redislock::engine
