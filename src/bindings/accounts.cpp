@@ -51,13 +51,13 @@ py::object budgets_as_lists(const std::vector<accounts::budget>& budgets) {
     return lists;
 }
 
-py::object cursor_of(const accounts::removal_step& step) { return py::str(step.cursor); }
+py::object scan_of(const accounts::removal_step& step) { return py::cast(step.scan); }
 
-// The names of the accounts, and the cursor of the next page.
+// The names of the accounts, and the Scan for the next page.
 py::object page_as_tuple(const accounts::key_page& page) {
     py::list users;
     for (const auto& user : page.names) users.append(decode(user));
-    return py::make_tuple(users, page.cursor);
+    return py::make_tuple(users, page.scan);
 }
 
 py::object valid_health(accounts::health_report report) {
@@ -138,9 +138,10 @@ public:
         return make(timeout, accounts::add, std::move(settings), std::move(change));
     }
 
-    operation_ptr remove_limits(const py::object& stock, const std::string& cursor,
+    operation_ptr remove_limits(const py::object& stock, const std::optional<accounts::scan_ptr>& scan,
                                 const py::object& timeout) const {
-        return make<cursor_of>(timeout, accounts::remove_limits, settings_, keys_of(stock), cursor);
+        return make<scan_of>(timeout, accounts::remove_limits, settings_, keys_of(stock),
+                             scan.value_or(nullptr));
     }
 
     // ---- rules
@@ -202,12 +203,10 @@ public:
         return make<valid_health>(timeout, accounts::health);
     }
 
-    operation_ptr scan(const py::object& start, const std::string& cursor, const py::object& timeout) const {
-        return make<page_as_tuple>(timeout, accounts::scan, scheme(), to_text(start, "start"), cursor);
-    }
-
-    operation_ptr scan_keys(std::string pattern, const std::string& cursor) const {
-        return make<page_as_tuple>(py::none(), accounts::scan_keys, std::move(pattern), cursor);
+    operation_ptr scan(const py::object& start, const std::optional<accounts::scan_ptr>& scan,
+                       const py::object& timeout) const {
+        return make<page_as_tuple>(timeout, accounts::scan_accounts, scheme(), to_text(start, "start"),
+                                   scan.value_or(nullptr));
     }
 
     py::dict keys(const py::object& user) const {
@@ -280,8 +279,8 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Only check these arguments of a custom rule.")
         .def("read_for_rule", &accounts_factory::read_for_rule, "user"_a, key, timeout,
              "Read the balance for a custom rule. The result is None if the rule must not run.")
-        .def("delete_limits", &accounts_factory::remove_limits, "stock"_a, "cursor"_a, timeout,
-             "Delete the next limits of buyers. The result is the next cursor, or ''.")
+        .def("delete_limits", &accounts_factory::remove_limits, "stock"_a, "scan"_a, timeout,
+             "Delete the next limits of buyers. The result is the Scan for the next step, or None.")
         .def("quota", &accounts_factory::quota, "quota"_a, "cost"_a = 1, "only_peeks"_a = false, timeout,
              "Add to the usage of a quota. The result is a BudgetReply.")
         .def("check_quota", &accounts_factory::check_quota, "quota"_a,
@@ -313,6 +312,9 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
 
 void register_accounts(py::module_& m) {
     define_reply(m);
+    py::class_<engine::key_scan, accounts::scan_ptr>(m, "Scan", py::is_final(),
+                                                     "The state of a scan between its steps.")
+        .def("__reduce__", &reject_pickling);
     const auto none = py::none();
     const accounts::settings settings;
     auto type =

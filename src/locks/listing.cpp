@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "engine/cluster/masters.hpp"
+#include "engine/cluster/key_scan.hpp"
 #include "locks/calls.hpp"
 #include "locks/identity.hpp"
 #include "locks/scripts.hpp"
@@ -14,7 +14,6 @@
 namespace redislock::locks {
 namespace {
 
-constexpr std::int64_t keys_per_scan = 1000;
 constexpr std::size_t names_per_part = 1000;
 
 // The key of the lock that a side key belongs to, or nothing if it is another kind of key.
@@ -55,28 +54,16 @@ lock_info decode(const std::string& name, const std::vector<wire::reply>& replie
 }
 
 engine::task<result<std::set<std::string>>> find_names(engine::context& ctx, const key_space& space) {
-    auto masters = co_await engine::find_masters(ctx);
-    if (!masters) co_return std::move(masters.error());
-    const std::string pattern = quote_pattern(space.start()) + "*:redislock:*";
+    engine::key_scan scan(quote_pattern(space.start()) + "*:redislock:*");
     std::set<std::string> names;
-    for (engine::backend* server : *masters) {
-        std::string cursor = "0";
-        do {
-            ctx.restart_timeout(ctx.timeout());
-            auto replies =
-                co_await ctx.send(*server, ctx.make_request(engine::resend::read, "SCAN", cursor, "MATCH",
-                                                            pattern, "COUNT", keys_per_scan));
-            if (!replies) co_return std::move(replies.error());
-            const auto& page = (*replies)[0];
-            if (page.is_failure()) co_return wire::to_error(page);
-            if (page.items.size() != 2)
-                co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
-            cursor = page.items[0].text;
-            for (const auto& key : page.items[1].items) {
-                auto name = space.name_of(lock_of(key.text));
-                if (name && !name->empty()) names.insert(std::move(*name));
-            }
-        } while (cursor != "0");
+    while (!scan.has_ended()) {
+        ctx.restart_timeout(ctx.timeout());
+        auto keys = co_await scan.step(ctx);
+        if (!keys) co_return std::move(keys.error());
+        for (const auto& key : *keys) {
+            auto name = space.name_of(lock_of(key));
+            if (name && !name->empty()) names.insert(std::move(*name));
+        }
     }
     co_return names;
 }

@@ -116,15 +116,16 @@ def test_listing_continues_after_a_master_has_left():
         assert {first, *listing} == set(names)
 
 
-def test_each_call_reads_the_topology_once(cluster, client):
-    for call in (lambda: list(client.accounts()), client.locks, client.health):
+def test_health_reads_the_topology_once_and_a_listing_before_and_after(cluster, client):
+    for call, readings in ((lambda: list(client.accounts()), 2), (client.locks, 2), (client.health, 1)):
 
         def count_requests(call=call):
             before = sum(topology_requests(cluster.nodes))
             call()
             return sum(topology_requests(cluster.nodes)) - before
 
-        assert min(count_requests() for _ in range(3)) == 1  # after a pause, the client asks another node
+        # After a pause, the client asks another node.
+        assert min(count_requests() for _ in range(3)) == readings
 
 
 def test_topology_cannot_be_read(cluster, client):

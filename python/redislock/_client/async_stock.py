@@ -251,9 +251,9 @@ class Stock(OnlyCopyable, BudgetName):
         return result
 
     async def _delete_limits(self, acks: int | None, timeout: Seconds | None) -> None:
-        cursor = ""
-        while cursor := await self._client._run(
-            self._client._accounts.delete_limits(self, cursor, timeout).continuing(), acks
+        scan = None
+        while scan := await self._client._run(
+            self._client._accounts.delete_limits(self, scan, timeout).continuing(), acks
         ):
             pass
 

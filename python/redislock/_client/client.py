@@ -467,19 +467,21 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         """Yield the names of all accounts that begin with `start`, in no particular order.
 
         This reads all keys, on a cluster those of all nodes, in small steps that do not block the server. An
-        account that is created or deleted meanwhile may be missing, and a name can appear twice.
+        account that is created or deleted meanwhile may be missing. No name appears twice. After a restart of
+        a server or a move of slots, it reads the keys again; it raises `ConnectionError` if this happens more
+        than five times without a new name. A slot that is half moved during the whole call can hide accounts.
 
         Args:
             start: the beginning of the names.
             timeout: total time of each step, in seconds.
         """
-        cursor = ""
+        scan = None
         while True:
-            users, cursor = self._run(self._accounts.scan(start, cursor, timeout).continuing(bool(cursor)))
+            users, scan = self._run(self._accounts.scan(start, scan, timeout).continuing(bool(scan)))
             for user in users:
                 if user.startswith(start):
                     yield user
-            if not cursor:
+            if scan is None:
                 return
 
     # ---- Changes of a balance by a function of the caller

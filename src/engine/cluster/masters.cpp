@@ -1,8 +1,10 @@
 #include "engine/cluster/masters.hpp"
 
+#include <functional>
 #include <string>
 #include <utility>
 
+#include "engine/cluster/cluster_locator.hpp"
 #include "engine/cluster/routed_backend.hpp"
 
 namespace redislock::engine {
@@ -10,13 +12,14 @@ namespace {
 
 constexpr nanos pause_between_readings = 200 * millisecond;
 
-routed_backend* as_cluster(backend& servers) {
-    return servers.has_slots() ? dynamic_cast<routed_backend*>(&servers) : nullptr;
+cluster_locator* as_cluster(backend& servers) {
+    auto* const routed = dynamic_cast<routed_backend*>(&servers);
+    return routed == nullptr ? nullptr : routed->cluster();
 }
 
 // Tries again while the nodes may still answer.
-task<result<done>> read_topology(context& ctx, routed_backend& cluster) {
-    const std::string subject = "the topology of " + cluster.name();
+task<result<done>> read_topology(context& ctx, cluster_locator& cluster) {
+    const std::string subject = "the topology of " + ctx.server().name();
     std::string condition = "reading " + subject;
     while (true) {
         const auto reading = cluster.read_topology();
@@ -36,11 +39,11 @@ task<result<done>> read_topology(context& ctx, routed_backend& cluster) {
 
 task<result<std::vector<backend*>>> find_masters(context& ctx) {
     auto known = co_await known_masters(ctx);
-    routed_backend* const cluster = as_cluster(ctx.server());
+    cluster_locator* const cluster = as_cluster(ctx.server());
     if (!known || cluster == nullptr) co_return known;
     auto read = co_await read_topology(ctx, *cluster);
     if (!read) co_return std::move(read.error());
-    co_return cluster->masters();
+    co_return ctx.server().masters();
 }
 
 task<result<std::vector<backend*>>> known_masters(context& ctx) {
@@ -50,8 +53,21 @@ task<result<std::vector<backend*>>> known_masters(context& ctx) {
     co_return ctx.server().masters();
 }
 
+std::size_t hash_of_slots(backend& servers) {
+    cluster_locator* const cluster = as_cluster(servers);
+    if (cluster == nullptr) return 0;
+    std::string ranges;
+    for (std::uint16_t slot = 0; slot < slot_count; ++slot) {
+        const node_number master = cluster->master_of(slot);
+        if (slot > 0 && master == cluster->master_of(static_cast<std::uint16_t>(slot - 1))) continue;
+        ranges +=
+            std::to_string(slot) + " " + (master == no_node ? "" : cluster->sources()[master]->name()) + " ";
+    }
+    return std::hash<std::string>{}(ranges);
+}
+
 void refresh_topology(backend& servers) {
-    if (routed_backend* const cluster = as_cluster(servers)) cluster->read_topology();
+    if (cluster_locator* const cluster = as_cluster(servers)) cluster->read_topology();
 }
 
 }  // namespace redislock::engine

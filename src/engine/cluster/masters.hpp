@@ -4,6 +4,7 @@
 // never redirected, so these operations must read the topology themselves.
 #pragma once
 
+#include <cstddef>
 #include <vector>
 
 #include "engine/loop/task.hpp"
@@ -17,6 +18,9 @@ task<result<std::vector<backend*>>> find_masters(context& ctx);
 
 /// The same without reading the topology again. For the later steps of a call that has used `find_masters`.
 task<result<std::vector<backend*>>> known_masters(context& ctx);
+
+/// Changes if a slot gets another master, as far as the client knows. It is the same in each event loop.
+std::size_t hash_of_slots(backend& servers);
 
 /// Reads the topology in the background, if `servers` is a cluster.
 void refresh_topology(backend& servers);

@@ -1,0 +1,105 @@
+#include "engine/cluster/key_scan.hpp"
+
+#include <algorithm>
+
+#include "engine/cluster/masters.hpp"
+#include "wire/server_error.hpp"
+#include "wire/topology.hpp"
+
+namespace redislock::engine {
+namespace {
+
+constexpr std::int64_t keys_per_page = 1000;
+constexpr int max_beginnings_without_news = 5;
+
+// In an order that is the same in each event loop.
+std::vector<backend*> sorted_masters(backend& servers) {
+    std::vector<backend*> masters = servers.masters();
+    std::sort(masters.begin(), masters.end(),
+              [](const backend* one, const backend* two) { return one->name() < two->name(); });
+    return masters;
+}
+
+std::vector<std::string> names_of_masters(backend& servers) {
+    std::vector<std::string> names;
+    for (const backend* master : sorted_masters(servers)) names.push_back(master->name());
+    return names;
+}
+
+}  // namespace
+
+task<result<std::vector<std::string>>> key_scan::step(context& ctx) {
+    const auto masters = co_await prepare_step(ctx);
+    if (!masters) co_return masters.error();
+    std::vector<std::string> new_keys;
+    if (position_ < masters->size()) {
+        backend* const master = (*masters)[position_];
+        const auto request =
+            ctx.make_request(resend::read, "SCAN", cursor_, "MATCH", pattern_, "COUNT", keys_per_page);
+        const auto replies = co_await ctx.send(*master, request);
+        if (!replies) co_return replies.error();
+        const auto earlier_connection = std::exchange(connection_, {master, request->delivery.sent_on});
+        const wire::reply& page = (*replies)[0];
+        const bool is_unavailable = wire::read_refusal(page).has_value();
+        if (is_unavailable || (cursor_ != "0" && connection_ != earlier_connection)) {
+            cursor_ = "0";
+            const auto begun = begin_again(
+                is_unavailable ? page.text : "the connection to " + master->name() + " keeps breaking");
+            if (!begun) co_return begun.error();
+            co_return new_keys;
+        }
+        if (page.is_failure()) co_return wire::to_error(page);
+        if (page.items.size() != 2 || page.items[0].text.find_first_not_of("0123456789") != std::string::npos)
+            co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
+        for (const auto& key : page.items[1].items) {
+            if (found_.insert(key.text).second) new_keys.push_back(key.text);
+        }
+        if (!new_keys.empty()) beginnings_without_news_ = 0;
+        cursor_ = page.items[0].text;
+        if (cursor_ == "0") ++position_;
+    }
+    if (position_ < masters->size()) co_return new_keys;
+    const auto ended = co_await end_pass(ctx);
+    if (!ended) co_return ended.error();
+    co_return new_keys;
+}
+
+// Returns the masters of the pass. If they have changed, a new pass begins: the next one may be gone.
+task<result<std::vector<backend*>>> key_scan::prepare_step(context& ctx) {
+    const bool has_begun = !masters_.empty();
+    if (has_begun) {
+        const auto known = co_await known_masters(ctx);
+        if (!known) co_return known.error();
+        if (names_of_masters(ctx.server()) == masters_) co_return sorted_masters(ctx.server());
+        if (auto begun = begin_again("the masters keep changing"); !begun) co_return std::move(begun.error());
+    }
+    const auto found = co_await find_masters(ctx);
+    if (!found) co_return found.error();
+    begin_pass(ctx.server());
+    co_return sorted_masters(ctx.server());
+}
+
+task<result<done>> key_scan::end_pass(context& ctx) {
+    if (ctx.server().has_slots()) {
+        const auto found = co_await find_masters(ctx);
+        if (!found) co_return found.error();
+    }
+    has_ended_ = hash_of_slots(ctx.server()) == slots_;
+    if (has_ended_) co_return done{};
+    begin_pass(ctx.server());
+    co_return begin_again("slots keep moving");
+}
+
+void key_scan::begin_pass(backend& servers) {
+    masters_ = names_of_masters(servers);
+    slots_ = hash_of_slots(servers);
+    position_ = 0;
+    cursor_ = "0";
+}
+
+result<done> key_scan::begin_again(const std::string& reason) {
+    if (++beginnings_without_news_ <= max_beginnings_without_news) return done{};
+    return {errc::connection_failed, "the list of keys may be incomplete (" + reason + "); try again later"};
+}
+
+}  // namespace redislock::engine
