@@ -213,7 +213,7 @@ def test_later_requests_of_a_call_wait(call, client, down, proxy, user):
     run, numbers = client._run, itertools.count()
 
     def run_during_an_outage(*arguments):
-        if next(numbers) > 0:
+        if 0 < next(numbers) <= 3:  # a scan gives up if each of its pages needs a new connection
             down()
             come_back_later(proxy)
         return run(*arguments)

@@ -71,7 +71,7 @@ def test_address_map(hidden_cluster, user):
         ("redis+cluster://h", {"db": 1}, ValueError, "db must be 0"),
         ("redis+cluster://h", {"address_remap": print}, TypeError, "it is called address_map"),
         ("redis+sentinel://:hunter2@h", {}, ValueError, "name of the service"),
-        ("redis+sentinel://h/s?sentinel_password=hunter2%", {}, ValueError, "parameter 'sentinel_password'"),
+        ("redis+sentinel://h/s?sentinel_password=hunter2%", {}, ValueError, "write '%' as %25"),
         ("redis://:hunter2@h1,h2", {}, ValueError, "several hosts"),
         ("redis+cluster://:hunter2@a,,b", {}, ValueError, "host name .* comma"),
     ],

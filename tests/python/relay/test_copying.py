@@ -21,7 +21,7 @@ from shared.servers.sql_query import query
 import redislock
 
 DOCS = Path(__file__).parents[3] / "docs"
-PAGE = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
+PAGE = (DOCS / "how-to" / "support.md").read_text(encoding="utf-8")
 
 
 def documented(start):
