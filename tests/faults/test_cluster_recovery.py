@@ -350,6 +350,58 @@ def test_removed_replica_becomes_the_master_of_another_cluster(pods, application
     check_payments(payer, master)
 
 
+# --- a successor that the client does not know as a replica
+
+
+def return_cut_off(former, successor):
+    assert successor.run(f"CLUSTER FORGET {former.id}") == "OK"
+    former.lose_address_of(successor)
+    former.start().wait_until_ready()
+
+
+def test_replica_that_was_rebuilt_with_a_new_id_takes_over(pods, application):
+    former, successor = nodes = pods.start_cluster(replicas=1)
+    payer = Payer(application, former.address).open_account()
+    assert former.run(f"CLUSTER FORGET {successor.id}") == successor.run("CLUSTER RESET HARD") == "OK"
+    successor.id = successor.run("CLUSTER MYID")
+    successor.meet(former)
+    wait_until(lambda: successor.run(f"CLUSTER REPLICATE {former.id}") == "OK")
+    wait_until_healthy(nodes, replicas=[successor])
+    replicate(former, successor)
+    former.kill()
+    successor.take_over()
+    check_payments(payer, successor)
+    return_cut_off(former, successor)
+    check_payments(payer, successor)
+
+
+@pytest.mark.parametrize("is_busy", [True, False])
+def test_replaced_master_returns_as_a_replica_and_takes_over_again(is_busy, pods, application):
+    first, second = nodes = pods.start_cluster(replicas=1)
+    payer = Payer(application, first.address).open_account()
+    replicate(first, second)
+    first.kill()
+    second.take_over()
+    payer.pay()
+    payer.client.accounts()  # reads the slots
+    first.start()
+    wait_until_healthy(nodes, replicas=[first])
+    if is_busy:
+        payer.try_until_asked(second)
+        payer.pay()
+    replicate(second, first)
+    second.kill()
+    first.take_over()
+    if is_busy:
+        check_payments(payer, first)
+    else:  # it cannot tell which of the two is the former master
+        check_ignored(payer, first)
+    return_cut_off(second, first)
+    before = balance_on(second)
+    payer.keep_trying(1.5)
+    assert balance_on(second) == before
+
+
 # --- an address belongs to the cluster that it was learned from
 
 

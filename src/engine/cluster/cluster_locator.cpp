@@ -9,6 +9,7 @@ namespace {
 constexpr nanos role_pause = 200 * millisecond;  // between questions to the replicas of a failed master
 // After this time, ask for the slots again: a node that was not its replica may have got them.
 constexpr nanos max_time_for_roles = 5 * second;
+constexpr nanos pause_for_replicas = 1 * second;  // between readings while one is missing
 
 result<slots_answer> to_answer(node_number node, server_backend& server, const pending_request& answered) {
     if (answered.failure) return *answered.failure;
@@ -56,7 +57,8 @@ void cluster_locator::on_reported_failover(const failover& reported) {
 // ---- Asking
 
 void cluster_locator::start() {
-    if (has_open_questions() || timer_is_armed()) return;
+    const bool is_busy = timer_is_armed() && !std::exchange(awaits_replicas_, false);
+    if (has_open_questions() || is_busy) return;
     const nanos paced = end_of_pause();
     wake_at(next_readings_.empty() ? paced : loop_.now());
 }
@@ -65,11 +67,13 @@ std::shared_ptr<const topology_reading> cluster_locator::read_topology() {
     auto reading = std::make_shared<topology_reading>();
     reading->ended = async_queue::make(loop_);
     next_readings_.push_back(reading);
+    awaits_replicas_ = false;
     if (!has_open_questions() && unasked_.empty()) wake_at(loop_.now());
     return reading;
 }
 
 void cluster_locator::on_timer() {
+    awaits_replicas_ = false;
     if (has_open_questions()) on_silence();
     else if (!unasked_.empty()) ask_next();
     else ask_first();
@@ -178,7 +182,14 @@ void cluster_locator::on_slots(node_number node, const result<slots_answer>& ans
         end_round(judged.verdict == verdict::changed);
         finish_readings(std::nullopt);
         if (owner_.has_waiting() || possible_successor() != no_node) start();
+        else if (map_.misses_replicas() && !timer_is_armed()) await_replicas();
     }
+}
+
+// Nothing else would show that a failed node has returned as a replica, and can take over.
+void cluster_locator::await_replicas() {
+    awaits_replicas_ = true;
+    wake_at(loop_.now() + pause_for_replicas);
 }
 
 void cluster_locator::on_failure(const error& reason) {

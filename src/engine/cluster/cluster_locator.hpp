@@ -62,12 +62,14 @@ private:
     void on_successor_slots(const result<slots_answer>& answer);
     void pause_between_roles();
     void on_slots(node_number node, const result<slots_answer>& answer);
+    void await_replicas();
     void on_failure(const error& reason);
     void finish_readings(const std::optional<error>& failure);
 
     node_list& nodes_;
     cluster_map map_;
     std::vector<node_number> unasked_;                              // in this round, the next one last
+    bool awaits_replicas_ = false;                                  // the timer is armed only for that
     subject subject_ = subject::slots;                              // of the open question
     std::vector<std::shared_ptr<topology_reading>> readings_;       // they end with this round
     std::vector<std::shared_ptr<topology_reading>> next_readings_;  // they need a new round

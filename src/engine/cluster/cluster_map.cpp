@@ -32,6 +32,7 @@ struct cluster_map::claim {
     node_number source = no_node;
     std::string source_id;
     bool is_asked_address = false;  // the node itself, at the address that the client has asked
+    bool is_own = false;            // the node itself, at whatever address
     bool is_from_master = false;    // a node that the client takes for a master
     bool is_from_replica = false;   // or for a replica of one
 };
@@ -58,9 +59,18 @@ bool cluster_map::failed_recently(node_number node, nanos now) const noexcept {
     return now - nodes_[node].failed_at < failed_for;
 }
 
+bool cluster_map::misses_replicas() const {
+    return std::any_of(nodes_.begin(), nodes_.end(), [this](const node_state& node) {
+        const auto known = members_.find(node.id);
+        return node.is_master && known != members_.end() &&
+               node.replica_ids.size() < known->second.most_replicas;
+    });
+}
+
 // After restarts, a former master can have the address of its successor.
 bool cluster_map::may_use(node_number node, const std::string& id) const {
-    return is_listed_or_exempt(node, id) && !(nodes_[node].is_master && was_replaced(id));
+    const bool may_be_former = was_replaced(id) || disputed_.contains(id);
+    return is_listed_or_exempt(node, id) && !(nodes_[node].is_master && may_be_former);
 }
 
 // An IP address that the cluster has named can pass to another deployment. The addresses of the URL and host
@@ -151,14 +161,22 @@ judgement cluster_map::on_slots(const slots_answer& answer, nanos now) {
     }
     note_failbacks(answer);
     if (believes(answer, now) && !omits_new_master(slots_in(answer), now)) return accept(answer, now);
+    note_rival(answer, now);
     nodes_[answer.source].outdated_at = now;
-    return {verdict::outdated, {}};
+    judgement refused{verdict::outdated, {}};
+    if (addresses_[answer.source].had_several_addresses && !nodes_[answer.source].is_master)
+        reconnect(answer.source, pause_after_redirection, now, refused.change);  // another node may know more
+    return refused;
 }
 
 judgement cluster_map::on_promoted(const slots_answer& answer, nanos now) {
+    if (may_be_rebuilt_replica(answer)) nodes_[answer.source].is_vouched_for = true;
     if (auto refused = refuse_outsider(answer, now)) return std::move(*refused);
     const node_number promoted = answer.source;
-    if (!is_successor(answer)) return {verdict::outdated, {}};
+    if (!is_successor(answer)) {
+        note_rival(answer, now);
+        return {verdict::outdated, {}};
+    }
     if (!answer.source_id.empty()) nodes_[promoted].id = answer.source_id;
     judgement judged{verdict::changed, {}};
     // If a replica has the address of its master, ROLE always shows a master. So the answer counts as a
@@ -203,14 +221,22 @@ bool cluster_map::is_foreign(const slots_answer& answer) const {
     });
 }
 
+// If the only master has failed, a replica that was set up again with a new id lists no known node, either.
+bool cluster_map::may_be_rebuilt_replica(const slots_answer& answer) const {
+    const auto is_own = [&](const wire::slot_range& range) { return range.master.id == answer.source_id; };
+    return is_foreign(answer) && masters().size() == 1 &&
+           std::all_of(answer.ranges.begin(), answer.ranges.end(), is_own);
+}
+
 // A known replica of a failed master is believed without further evidence. If the client has no id of the
-// answering node, its address has to do. Any other node there is one with a new address.
+// answering node, or the replica was rebuilt with a new one, its address has to do. Any other node there is
+// one with a new address.
 bool cluster_map::is_successor(const slots_answer& answer) const {
     const node_state& asked = nodes_[answer.source];
     // After two failovers in a row, the master's list of replicas is from before the first.
     if (!asked.is_master && was_replaced(answer.source_id.empty() ? asked.id : answer.source_id))
         return false;
-    if (answer.source_id.empty() || answer.source_id == asked.id || asked.is_master) return true;
+    if (!members_.contains(answer.source_id) || answer.source_id == asked.id || asked.is_master) return true;
     return std::any_of(answer.ranges.begin(), answer.ranges.end(), [&](const wire::slot_range& range) {
         const node_number master = slots_[range.first];
         return range.master.id == answer.source_id && master != no_node &&
@@ -261,11 +287,12 @@ cluster_map::claim cluster_map::make_claim(const slots_answer& answer, const wir
             const node_number node = addresses_.find(address);
             return node != no_node && nodes_[node].is_master;
         });
-    made.is_from_replica = contains(replicas(), answer.source);
+    made.is_from_replica =
+        contains(replicas(), answer.source) && !addresses_[answer.source].had_several_addresses;
     // Redis 6.2 also lists the replicas that are only in a restarted node's file nodes.conf.
-    const bool is_own = made.is_asked_address || (!made.id.empty() && made.id == answer.source_id);
+    made.is_own = made.is_asked_address || (!made.id.empty() && made.id == answer.source_id);
     made.replicas =
-        is_own ? std::min(range.replicas.size(), answer.connected_replicas) : range.replicas.size();
+        made.is_own ? std::min(range.replicas.size(), answer.connected_replicas) : range.replicas.size();
     made.has_known_replica =
         std::any_of(range.replicas.begin(), range.replicas.end(),
                     [this](const wire::listed_node& listed) { return role_of(listed.id) != role::none; });
@@ -282,13 +309,12 @@ cluster_map::claim cluster_map::make_claim(const slots_answer& answer, const wir
 bool cluster_map::believes(const claim& claimed, node_number master, nanos now) const {
     if (was_replaced(claimed.id) && !confirms_failback(claimed, master, now)) return false;
     // A running cluster keeps its nodes informed. But a replica's word for itself is not enough.
-    if (claimed.is_from_master || (claimed.is_from_replica && !claimed.is_asked_address)) return true;
-    // The master itself says that it has lost the slots, at whatever address.
-    if (!claimed.source_id.empty() && claimed.source_id == nodes_[master].id &&
-        claimed.source_id != claimed.id)
-        return true;
-    // Any other node is asked only after those have failed. Perhaps all have restarted, and it is the first.
-    return has_failed(master) && may_take_over(claimed, nodes_[master]);
+    if (claimed.is_from_master || (claimed.is_from_replica && !claimed.is_own)) return true;
+    // Any other node counts only if those have failed, or if it is the master at another address. Perhaps all
+    // have restarted, and it is the first.
+    const bool gives_up_slots =
+        !claimed.is_own && !claimed.source_id.empty() && claimed.source_id == nodes_[master].id;
+    return (has_failed(master) || gives_up_slots) && may_take_over(claimed, nodes_[master]);
 }
 
 // An answer from before a takeover looks like one from after a failback. Only the successor and its replicas
@@ -306,15 +332,32 @@ void cluster_map::note_failbacks(const slots_answer& answer) {
     }
 }
 
+// A known node claims the slots of a failed master, and is not believed. But it may be right. So if that
+// master returns, it gets no requests until it has its replicas again, or another node names it.
+void cluster_map::note_rival(const slots_answer& answer, nanos now) {
+    for (const auto& range : answer.ranges) {
+        const node_number master = slots_[range.first];
+        if (master == no_node || !failed_recently(master, now) || !members_.contains(range.master.id))
+            continue;
+        const std::string& id = nodes_[master].id;
+        if (!id.empty() && id != range.master.id) disputed_.insert(id);
+    }
+}
+
+void cluster_map::settle_disputes(const slots_answer& answer) {
+    std::erase_if(disputed_, [&](const std::string& id) {
+        return id != answer.source_id ||
+               answer.connected_replicas >= std::max<std::size_t>(1, members_[id].most_replicas);
+    });
+}
+
 // Other known nodes count if the client cannot ask the successor, or cannot tell whether it has.
 bool cluster_map::confirms_failback(const claim& claimed, node_number master, nanos now) const {
     if (claimed.source_id == claimed.id) return false;
-    const bool is_from_known_address = claimed.is_from_master || claimed.is_from_replica;
-    // Another node has the successor's address, so the addresses of the others mean little, too.
-    if (master == claimed.node || master == claimed.source)
-        return is_from_known_address || role_of(claimed.source_id) != role::none;
+    const bool has_lost_address = master == claimed.node || master == claimed.source;
+    const bool cannot_ask = failed_recently(master, now) || has_lost_address;
     const bool cannot_tell = claimed.source_id.empty() || nodes_[master].id.empty();
-    return is_from_known_address && (failed_recently(master, now) || cannot_tell);
+    return (claimed.is_from_master || claimed.is_from_replica) && (cannot_ask || cannot_tell);
 }
 
 // Whether this master knows no slots, or all masters have failed in this round.
@@ -347,6 +390,7 @@ bool cluster_map::may_take_over(const claim& claimed, const node_state& master) 
 // ---- Storing an answer
 
 judgement cluster_map::accept(const slots_answer& answer, nanos now) {
+    note_replacements(answer);
     const std::vector<node_state> before = nodes_;
     for (const auto& range : answer.ranges) {
         const node_number master = add(resolve(answer.source, range.master.address));
@@ -367,6 +411,7 @@ judgement cluster_map::accept(const slots_answer& answer, nanos now) {
     }
     store_replica_ids(answer);
     store_members(answer);
+    settle_disputes(answer);
     const auto listed_replicas = replicas();
     for (node_number node = 0; node < nodes_.size(); ++node) {
         nodes_[node].is_vouched_for = false;
@@ -395,9 +440,6 @@ void cluster_map::move_slots(std::vector<node_number> slots, const std::vector<n
              contains(before[node].replica_ids, nodes_[successor].id));
         if (is_demoted) demote(node, successor, now, change);
         else change.emptied.push_back(node);
-        // Slots move to masters. Any other node was a replica, even if the client has never seen it.
-        if (successor != no_node && role_of(nodes_[successor].id) != role::master)
-            note_replacement(before[node].id);
     }
 }
 
@@ -407,6 +449,19 @@ void cluster_map::store_ids(const slots_answer& answer) {
         for (const auto& replica : range.replicas)
             nodes_[add(resolve(answer.source, replica.address))].id = replica.id;
         nodes_[add(resolve(answer.source, range.master.address))].id = range.master.id;
+    }
+}
+
+// Slots move to masters. Any other node was a replica, even if the client has never seen it. But a master and
+// its replica can share an address, which then only seems to have a new id.
+void cluster_map::note_replacements(const slots_answer& answer) {
+    for (const auto& range : answer.ranges) {
+        const node_number master = slots_[range.first];
+        if (master == no_node || role_of(range.master.id) == role::master) continue;
+        const bool is_shared =
+            addresses_[master].has_host_name() || contains(nodes_[master].replicas, master);
+        const bool has_same_address = master == find(answer.source, range.master.address);
+        if (!is_shared || !has_same_address) note_replacement(nodes_[master].id);
     }
 }
 

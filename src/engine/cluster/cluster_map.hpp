@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -55,6 +56,9 @@ public:
     std::vector<node_number> masters() const;
     std::vector<node_number> replicas() const;
     const std::vector<node_number>& replicas_of(node_number master) const { return nodes_[master].replicas; }
+    /// Whether a master has fewer replicas than it has had. Only a known replica is believed after a
+    /// takeover.
+    bool misses_replicas() const;
     bool failed_recently(node_number node, nanos now) const noexcept;
     nanos failed_over_at() const noexcept { return failed_over_at_; }
     /// Whether the server that answers at this node with this id may get more than questions. The id is empty
@@ -71,8 +75,8 @@ public:
 
     /// Returns all nodes, in the order in which a round asks them: masters and their replicas first.
     std::vector<node_number> begin_round(random_source& random, nanos now);
-    /// Whether answers need `connected_replicas`, which is only after a node has failed in this round.
-    bool needs_connected_replicas() const noexcept { return !failed_in_round_.empty(); }
+    /// Whether answers need `connected_replicas`, which is only after a node has failed.
+    bool needs_connected_replicas() const noexcept { return !failed_in_round_.empty() || !disputed_.empty(); }
     void on_no_answer(node_number node) { failed_in_round_.push_back(node); }
     judgement on_slots(const slots_answer& answer, nanos now);
     /// The answer of a replica of a failed master, after its ROLE has shown a master. It needs
@@ -90,7 +94,7 @@ private:
         nanos outdated_at = long_ago;  // its last such answer
         nanos promoted_at = long_ago;
         nanos reconnected_at = long_ago;
-        bool is_vouched_for = false;  // by ASK or by another event loop, since the last accepted answer
+        bool is_vouched_for = false;  // by ASK, ROLE or another event loop, since the last accepted answer
 
         // Only if a master and its replica have the same address.
         nanos replaced_in_place_at = long_ago;
@@ -109,6 +113,7 @@ private:
     std::optional<judgement> refuse_outsider(const slots_answer& answer, nanos now);
     bool is_foreign(const slots_answer& answer) const;
     bool is_listed_or_exempt(node_number node, const std::string& id) const;
+    bool may_be_rebuilt_replica(const slots_answer& answer) const;
     bool is_successor(const slots_answer& answer) const;
     role role_of(const std::string& id) const;
     bool was_replaced(const std::string& id) const;
@@ -117,6 +122,8 @@ private:
     claim make_claim(const slots_answer& answer, const wire::slot_range& range) const;
     bool believes(const claim& claimed, node_number master, nanos now) const;
     void note_failbacks(const slots_answer& answer);
+    void note_rival(const slots_answer& answer, nanos now);
+    void settle_disputes(const slots_answer& answer);
     bool confirms_failback(const claim& claimed, node_number master, nanos now) const;
     bool may_take_over(const claim& claimed, const node_state& master) const;
     bool has_failed(node_number master) const;
@@ -126,6 +133,7 @@ private:
     void move_slots(std::vector<node_number> slots, const std::vector<node_state>& before, nanos now,
                     route_change& change);
     void store_ids(const slots_answer& answer);
+    void note_replacements(const slots_answer& answer);
     void store_replica_ids(const slots_answer& answer);
     void store_members(const slots_answer& answer);
     void replace_master(node_number old_master, node_number successor, nanos now, route_change& change);
@@ -143,6 +151,7 @@ private:
     std::vector<node_number> slots_;
     std::vector<node_state> nodes_;
     std::map<std::string, member> members_;
+    std::set<std::string> disputed_;  // ids of masters; see `note_rival`
     nanos failed_over_at_ = long_ago;
 
     // In the present round

@@ -6,7 +6,7 @@
 // - Recovery: when the cluster is healthy again, the client finds each master.
 //
 // Each exception is a named condition here, and is stated in docs/reference/guarantees-servers.md.
-// REDISLOCK_SEED chooses other histories, and REDISLOCK_LONG=1 more of them.
+// REDISLOCK_LONG=1 runs more histories, which REDISLOCK_SEED chooses.
 #include <gtest/gtest.h>
 
 #include <cstdlib>
@@ -47,14 +47,13 @@ public:
 
     /// Returns what has gone wrong, step by step; empty if nothing has.
     std::string run() {
-        for (int step = 0; step < 14 && failure_.empty(); ++step) {
+        for (int step = 0; step < 14 && !has_ended(); ++step) {
             client_->now += static_cast<nanos>(random_.below(4)) * second;
             change_cluster();
             if (chance(6)) is_idle_ = !is_idle_;
-            if (!is_idle_ && chance(3)) client_->read_slots();
-            if (!is_idle_) pay_everywhere();
+            if (!is_idle_) act();
         }
-        if (failure_.empty()) check_recovery();
+        if (!has_ended()) check_recovery();
         return failure_.empty() ? "" : steps_ + failure_;
     }
 
@@ -70,9 +69,9 @@ private:
         std::string master_id;                      // that the client expects there
         std::map<std::string, std::string> listed;  // the ids in the last accepted answer, by host
         std::set<std::string> ever_listed;
+        std::set<std::pair<std::string, std::string>> addresses;  // each id with each host that it has had
         std::set<std::string>
-            replaced;        // masters whose replacement it has noticed, and that it has not seen since
-        std::string excuse;  // if `node` leads to a former master
+            replaced;  // masters whose replacement it has noticed, and that it has not seen since
         bool has_turned_to_former = false;
 
         bool has_listed(const std::string& id) const {
@@ -83,6 +82,12 @@ private:
             return listed.contains(host) ? listed.at(host) : "";
         }
     };
+
+    // After an exception, the client knows the wrong master, so nothing more can be expected of it.
+    bool has_ended() const { return !failure_.empty() || is_excused_; }
+    void note_exception(const std::string& excuse) {
+        if (!std::exchange(is_excused_, true)) ++counts["loss: " + excuse];
+    }
 
     bool chance(std::uint64_t one_in) { return random_.below(one_in) == 0; }
     void log(const std::string& step) { steps_ += step + "\n"; }
@@ -108,28 +113,56 @@ private:
 
     void change_cluster() {
         pod& chosen = any_pod();
-        switch (random_.below(12)) {
+        switch (random_.below(14)) {
             case 0: stop(chosen); break;
-            case 1:
-                for (pod& each : cluster_.pods) stop(each);
-                break;
+            case 1: stop_all(); break;
             case 2:
             case 3:
             case 4: start(chosen); break;
             case 5:
             case 6: take_over(chosen); break;
             case 7: disturb(chosen); break;
-            case 8:
-                log("gossip");
-                cluster_.gossip();
-                break;
-            case 9:
-                log("the timeouts expire");
-                cluster_.notice_failures();
-                break;
+            case 8: gossip(); break;
+            case 9: notice_failures(); break;
+            case 11:
+            case 12: bring_back_former_master(chosen); break;
             case 10: heal(); break;
             default: replace_replica(chosen);
         }
+    }
+
+    // The most dangerous sequence, which single events would rarely form.
+    void bring_back_former_master(pod& successor) {
+        pod& former = cluster_.pods[cluster_.truth[successor.shard].master];
+        if (&former == &successor) return;
+        if (chance(2)) {  // the client sees a list without the successor
+            stop(successor);
+            notice_failures();
+            client_->read_slots();
+        }
+        stop(former);
+        start(successor);
+        take_over(successor);
+        if (chance(2)) act();
+        stop_all();
+        start(former);
+        for (pod& each : cluster_.pods) {
+            if (&each != &successor && each.shard == former.shard && chance(2)) start(each);
+        }
+    }
+
+    void gossip() {
+        log("gossip");
+        cluster_.gossip();
+    }
+
+    void notice_failures() {
+        log("the timeouts expire");
+        cluster_.notice_failures();
+    }
+
+    void stop_all() {
+        for (pod& each : cluster_.pods) stop(each);
     }
 
     void stop(pod& stopped) {
@@ -147,9 +180,7 @@ private:
         started.has_old_file = started.has_old_file || uses_backup;
         started.runs = true;
         log(name(started) + " starts" + (uses_backup ? " from an old file" : ""));
-        if (chance(2)) return;
-        log("gossip");
-        cluster_.gossip();
+        if (chance(2)) gossip();
     }
 
     void disturb(pod& chosen) {
@@ -202,8 +233,13 @@ private:
 
     // ---- Safety
 
+    void act() {
+        if (chance(3)) client_->read_slots();
+        pay_everywhere();
+    }
+
     void pay_everywhere() {
-        for (std::size_t shard = 0; shard < shards_.size() && failure_.empty(); ++shard) {
+        for (std::size_t shard = 0; shard < shards_.size() && !has_ended(); ++shard) {
             const pod* const paid = client_->pay(shard);
             if (paid == nullptr) continue;
             if (shard == 0) log("  the client pays on " + name(*paid));
@@ -216,34 +252,51 @@ private:
     void check_loss(const pod& former, const shard_record& record) {
         const bool has_seen_successor = former.file.reigns[former.shard].epoch < record.newest_epoch;
         if (!has_seen_successor && !record.has_turned_to_former) return;
-        const std::string excuse =
-            record.has_turned_to_former ? record.excuse : excuse_for_address(former, record);
+        if (is_excused_) return;
+        const std::string excuse = record.has_turned_to_former ? "" : excuse_for_address(former, record);
         if (excuse.empty()) failure_ = "LOSS: the client has paid on the former master " + name(former);
-        ++counts["loss: " + excuse];
+        else note_exception(excuse);
     }
 
     void on_evidence(const evidence& told, bool is_accepted) {
         const char* const kinds[] = {"CLUSTER SLOTS", "ROLE", "MOVED"};
         log("  " + name(told.source) + " answers " + kinds[static_cast<int>(told.kind)] +
             (is_accepted ? "" : ": refused"));
-        if (!is_accepted) return;
-        const bool is_unexpected = told.source.id != shards_[told.source.shard].id_at(told.source.host);
-        if (told.kind == evidence::kind::role && !client_->knows_ids && is_unexpected)
+        const bool is_unexpected = told.kind == evidence::kind::role &&
+                                   told.source.id != shards_[told.source.shard].id_at(told.source.host);
+        if (!client_->knows_ids && (is_unexpected || has_address_of_another(told.source)))
             has_mistaken_node_ = true;
+        has_heard_old_file_ = has_heard_old_file_ || told.source.has_old_file;
+        if (!is_accepted) return;
         const auto ranges = cluster_.slots_of(told.source);
-        for (std::size_t shard = 0; shard < shards_.size(); ++shard) {
-            shard_record& record = shards_[shard];
-            const node_number node = client_->map().master_of(model_cluster::first_slot(shard));
-            if (const node_number before = std::exchange(record.node, node); before != node) {
-                const pod& named = cluster_.pods[told.source.file.reigns[shard].master];
-                record.has_turned_to_former =
-                    before != no_node && cluster_.truth[shard].master != cluster_.number_of(named);
-                record.excuse = excuse_for_turn(told, named, ranges[shard], record);
-                if (before != no_node && named.id != record.master_id)
-                    record.replaced.insert(std::exchange(record.master_id, named.id));
-            }
-            if (told.kind == evidence::kind::slots) note_listing(ranges[shard], record);
-        }
+        for (std::size_t shard = 0; shard < shards_.size(); ++shard) note_route(told, shard, ranges[shard]);
+        if (told.kind != evidence::kind::slots) return;
+        for (std::size_t shard = 0; shard < shards_.size(); ++shard)
+            note_listing(ranges[shard], shards_[shard]);
+    }
+
+    bool has_address_of_another(const pod& one) const {
+        const auto is_known = [&](const pod& other) {
+            return other.id != one.id && shards_[other.shard].addresses.contains({other.id, one.host});
+        };
+        return std::any_of(cluster_.pods.begin(), cluster_.pods.end(), is_known);
+    }
+
+    void note_route(const evidence& told, std::size_t shard, const wire::slot_range& range) {
+        shard_record& record = shards_[shard];
+        const node_number before =
+            std::exchange(record.node, client_->map().master_of(model_cluster::first_slot(shard)));
+        const pod& named = cluster_.pods[told.source.file.reigns[shard].master];
+        const bool has_other_id = told.kind == evidence::kind::slots && named.id != record.master_id;
+        if (before == no_node || (before == record.node && !has_other_id)) return;
+        record.has_turned_to_former = cluster_.truth[shard].master != cluster_.number_of(named);
+        std::string excuse = excuse_for_turn(told, named, range, record);
+        if (excuse.empty() && before == record.node) excuse = excuse_for_address(named, record);
+        if (record.has_turned_to_former && !excuse.empty()) note_exception(excuse);
+        // A master and its replica can share a host name, so a new id there is no sign of a replacement.
+        const bool is_same_name = before == record.node && client_->addresses()[before].has_host_name();
+        const std::string earlier = std::exchange(record.master_id, named.id);
+        if (earlier != named.id && !is_same_name) record.replaced.insert(earlier);
     }
 
     static void note_listing(const wire::slot_range& range, shard_record& record) {
@@ -253,28 +306,32 @@ private:
         for (const auto& replica : range.replicas) record.listed.emplace(replica.address.host, replica.id);
         for (const auto& [host, id] : record.listed) {
             record.ever_listed.insert(id);
+            record.addresses.insert({id, host});
             record.replaced.erase(id);
         }
     }
 
     // The client has not changed its route, but a former master has got that address.
     std::string excuse_for_address(const pod& former, const shard_record& record) const {
-        if (!client_->knows_ids) return "without CLUSTER MYID, a former master gets the master's address";
+        if (!client_->knows_ids) return "without CLUSTER MYID, a node gets the address of another";
         if (former.has_old_file) return "a node starts from an old file";
-        const bool has_noticed_takeover = record.replaced.contains(former.id);
-        return has_noticed_takeover ? "" : "the successor has answered at the former master's address";
+        const bool is_name = client_->addresses()[record.node].has_host_name();
+        if (is_name) return "the successor has answered at the former master's host name";
+        return record.replaced.contains(former.id)
+                   ? ""
+                   : "a master whose replacement the client has missed gets the master's address";
     }
 
     // The client has turned to the former master `named`.
     std::string excuse_for_turn(const evidence& told, const pod& named, const wire::slot_range& range,
                                 const shard_record& record) const {
-        if (told.source.has_old_file || named.has_old_file) return "a node starts from an old file";
-        if (told.kind != evidence::kind::slots && !client_->knows_ids &&
-            told.source.id != record.id_at(told.source.host))
-            return "without CLUSTER MYID, a former master gets the master's address";
+        if (has_heard_old_file_ || named.has_old_file) return "a node starts from an old file";
+        if (has_mistaken_node_) return "without CLUSTER MYID, a node gets the address of another";
         const bool is_own_word = &told.source == &named;
         const bool has_seen_successor = record.replaced.contains(named.id);
-        if (told.is_from_master || (told.is_from_known_node && !is_own_word))
+        const bool is_known =
+            told.is_from_known_node || shards_[told.source.shard].has_listed(told.source.id);
+        if (told.is_from_master || (is_known && !is_own_word))
             return "a known node has missed the takeover, too";
         if (has_seen_successor) return "";
         if (record.id_at(named.host) == named.id && named.id != record.master_id)
@@ -314,7 +371,7 @@ private:
             while (cluster_.replicas_in(shard) < 2) cluster_.add_pod(shard);
         }
         log("each shard has 2 replicas");
-        for (std::size_t shard = 0; shard < shards_.size() && failure_.empty(); ++shard) {
+        for (std::size_t shard = 0; shard < shards_.size() && !has_ended(); ++shard) {
             const pod* paid = nullptr;
             for (int call = 0; call < 200 && paid == nullptr; ++call) paid = client_->pay(shard);
             const std::string excuse = paid == nullptr ? excuse_for_outage() : "none";
@@ -330,9 +387,10 @@ private:
         for (node_number node = 0; node < known.size(); ++node)
             reaches_pod = reaches_pod || cluster_.at(known[node].address.host) != nullptr;
         if (!reaches_pod) return "no known address is in use";
-        if (!has_name_ && has_two_masters_at_one_address())
-            return "the last answer has listed two masters at one address";
-        if (has_mistaken_node_) return "without CLUSTER MYID, the client has taken one node for another";
+        const auto has_swapped = [this](const pod& one) { return one.runs && has_address_of_another(one); };
+        if (!has_name_ && std::any_of(cluster_.pods.begin(), cluster_.pods.end(), has_swapped))
+            return "without a name in the URL, a node gets the address of another";
+        if (has_mistaken_node_) return "without CLUSTER MYID, a node gets the address of another";
         for (const model_cluster::reign& present : cluster_.truth) {
             const pod& master = cluster_.pods[present.master];
             const shard_record& record = shards_[master.shard];
@@ -342,7 +400,11 @@ private:
             const bool can_hear_successor =
                 has_name_ && client_->knows_ids &&
                 std::any_of(cluster_.pods.begin(), cluster_.pods.end(), is_successor);
-            const auto is_left = [&](const pod& one) { return !one.is_removed && record.has_listed(one.id); };
+            // After a takeover, the old master's other replicas count only when an answer lists them again.
+            const auto is_left = [&](const pod& one) {
+                return !one.is_removed && record.has_listed(one.id) &&
+                       (record.replaced.empty() || &one != &master);
+            };
             if (std::none_of(cluster_.pods.begin(), cluster_.pods.end(), is_left))
                 return "no node of a shard's last list is left";
             if (record.replaced.contains(master.id) && !can_hear_successor)
@@ -351,18 +413,14 @@ private:
         return "";
     }
 
-    bool has_two_masters_at_one_address() const {
-        std::set<node_number> nodes;
-        for (const shard_record& record : shards_) nodes.insert(record.node);
-        return nodes.size() < shards_.size();
-    }
-
     random_source random_;
     model_cluster cluster_;
     std::optional<model_client> client_;
     std::vector<shard_record> shards_;
     bool has_name_ = true;
     bool is_idle_ = false;
+    bool is_excused_ = false;
+    bool has_heard_old_file_ = false;
     bool has_mistaken_node_ = false;
     std::string steps_;
     std::string failure_;
@@ -374,8 +432,9 @@ std::uint64_t number_in(const char* variable, std::uint64_t fallback) {
 }
 
 TEST(cluster_simulation, client_turns_to_no_former_master_and_recovers) {
-    const std::uint64_t first = number_in("REDISLOCK_SEED", 1) << 24U;
-    const std::uint64_t histories = number_in("REDISLOCK_LONG", 0) == 1 ? 100'000 : 3000;
+    const bool is_long = number_in("REDISLOCK_LONG", 0) == 1;
+    const std::uint64_t first = is_long ? number_in("REDISLOCK_SEED", 0) << 24U : 1;
+    const std::uint64_t histories = is_long ? 100'000 : 3000;
     for (std::uint64_t seed = first; seed < first + histories; ++seed) {
         const std::string failure = history(seed).run();
         ASSERT_TRUE(failure.empty()) << "history " << seed << ":\n" << failure;
