@@ -25,7 +25,7 @@ def pytest_itemcollected(item):
 
 @pytest.fixture
 def page():
-    """Return the code blocks of a guide by language, for example `page("once.md")["python"]`."""
+    """Return the code blocks of a guide by language, for example `page("locks.md")["python"]`."""
 
     def read(name):
         blocks = defaultdict(list)

@@ -1,4 +1,4 @@
-"""docs/how-to/once.md: one request computes an entry, and the others get the old one or wait."""
+"""docs/how-to/locks.md, "Caches": one request computes an entry, and the others get the old one or wait."""
 
 import json
 from collections import Counter
@@ -36,12 +36,17 @@ except redislock.TimeoutError:
 """
 
 
+def snippet_with(page, text):
+    (code,) = (each for each in page("locks.md")["python"] if text in each)
+    return code
+
+
 @pytest.fixture
 def start_web_server(page, start_python):
     """Start a program with the code of the page and a query that takes 0.5 s."""
 
     def start(options="lease=1"):
-        code = page("once.md")["python"][0].replace("lease=5", options)
+        code = snippet_with(page, "def get_prices").replace("lease=5", options)
         return start_python(code.replace("    return", f"    {QUERY}\n    return") + REQUESTS)
 
     return start
@@ -115,14 +120,14 @@ def test_another_request_asks_the_database_if_a_process_dies(start_web_server, r
 def test_forget(page, start_web_server, bank):
     web_server = start_web_server()
     (old,) = send_requests(web_server)
-    exec(page("once.md")["python"][1], {"client": bank})
+    exec(snippet_with(page, ".forget()"), {"client": bank})
     ((new, count),) = send_requests(web_server).items()
     assert new != old
     assert count == 25
 
 
 def test_query_without_redis(page, start_python, own_server):
-    code = page("once.md")["python"][0].replace("Client()", "Client(timeout=2)")
+    code = snippet_with(page, "def get_prices").replace("Client()", "Client(timeout=2)")
     program = start_python(code + WITHOUT_REDIS)
     assert "lamp" in program.stdout.readline()
     own_server.kill()
@@ -132,7 +137,7 @@ def test_query_without_redis(page, start_python, own_server):
 
 
 def test_pydantic_codec(page, start_python, bank):
-    (code,) = (each for each in page("once.md")["python"] if each.startswith("# products.py\n"))
+    code = snippet_with(page, "# products.py\n")
     for cents in ("990", "5"):  # the second program gets the result of the first
         program = start_python(code.replace("990", cents) + 'print(get_products("DE"))')
         output = program.communicate(timeout=60)[0]

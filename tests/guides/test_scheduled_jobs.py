@@ -1,4 +1,4 @@
-"""docs/how-to/once.md: each job runs once, on one of three machines."""
+"""docs/how-to/locks.md, "Scheduled jobs": each job runs once, on one of three machines."""
 
 import signal
 from multiprocessing.connection import wait
@@ -13,7 +13,7 @@ def code(page):
     """Return a program of the page by its name. Its lease is 1 s, so that the tests are short."""
 
     def find(name):
-        (found,) = (each for each in page("once.md")["python"] if each.startswith(f"# {name}\n"))
+        (found,) = (each for each in page("locks.md")["python"] if each.startswith(f"# {name}\n"))
         changed = found.replace("ttl=", "lease=1, ttl=").replace('lock("mailbox"', 'lock("mailbox", lease=1')
         assert changed != found
         return changed

@@ -7,7 +7,8 @@ import pytest
 from shared.processes.nested_pytest import run_pytest
 
 TOP = Path(__file__).parents[2]
-PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
+# tests/guides/test_races.py runs the files of the section "PostgreSQL".
+PAGE, _ = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8").split("\n## PostgreSQL\n")
 CODE = "\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 REPORTS = dict(re.findall(r"^def (test_\w+)[^`]*```\n\n```text\n([^`]*)```", PAGE, re.MULTILINE))
 CORRECT = [name for name in re.findall(r"^def (test_\w+)", CODE, re.MULTILINE) if name not in REPORTS]

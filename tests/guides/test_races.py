@@ -1,4 +1,4 @@
-"""docs/how-to/races-in-sql.md, and `race` with the drivers that the extra `test` does not contain."""
+"""docs/how-to/races.md, "PostgreSQL", and `race` with the drivers that the extra `test` does not contain."""
 
 import contextlib
 import re
@@ -100,7 +100,8 @@ def run(project, start_in_project):
 
 def test_report_is_what_race_prints(page, run):
     output = run("pytest --noconftest -p no:django test_accounts.py")
-    assert page("races-in-sql.md")["text"][0] in re.sub(r"(?m)^E( {7}(AssertionError: )?| *$)", "", output)
+    (report,) = (each for each in page("races.md")["text"] if "SELECT balance" in each)
+    assert report in re.sub(r"(?m)^E( {7}(AssertionError: )?| *$)", "", output)
 
 
 @pytest.mark.timing
@@ -111,7 +112,7 @@ def test_django_with_migrations(page, project, run):
     (project / "shop" / "__init__.py").touch()
     with (project / "shop" / "models.py").open("a", encoding="utf-8") as models:
         models.write(WIDE_MODEL)
-    assert " 1 passed" in run(page("races-in-sql.md")["sh"][0])
+    assert " 1 passed" in run(page("races.md")["sh"][0])
 
     (project / "shop" / "migrations" / "0002_rows.py").write_text(MIGRATION)
     (project / "test_more.py").write_text(MORE_TESTS)
