@@ -58,6 +58,7 @@ def blocks(text, language):
 
 
 SNIPPETS = dict(blocks(USAGE + STOCK, "python"))
+COMMANDS = dict(blocks(USAGE, "sh"))
 
 
 @pytest.fixture
@@ -128,19 +129,6 @@ def test_readme_pytest(shell, server, tmp_path, function, expected):
         assert server_of_the_environment.dbsize() == 0
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize(
-    "line", in_readme("See a race", "sh").splitlines(), ids=lambda line: " ".join(line.split()[1:4])
-)
-def test_readme_shows_a_race(line):
-    """`naive` loses nothing if its callers happen not to overlap."""
-    command, _, result = line.partition("# ")
-    words = re.split(r"\.\.\.|user \d has \d+ too little,|\d+", result)
-    expected = re.compile(".*".join(map(re.escape, map(str.strip, words))))
-    runs = (invoke(*command.split()[1:], code=None).output for _ in range(5 if "naive" in command else 1))
-    assert any(expected.search(" ".join(each.split())) for each in runs)
-
-
 def test_tables_show_the_saved_results(monkeypatch):
     monkeypatch.syspath_prepend(str(TOP))
     report = importlib.import_module("bench.report")
@@ -187,12 +175,25 @@ def test_passwords_that_change(server, monkeypatch):
 
 
 def test_shell_commands_work_twice(server):
-    [(_, session)] = blocks(USAGE, "sh")
+    session = COMMANDS["Accounts and stock"]
     for order in ("order-1", "order-2"):
         for arguments in re.findall(r"^redislock (.*)$", session.replace("$order", order), re.MULTILINE):
             invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url, code=OK)
         output = invoke("balance", "erin", "--json", REDISLOCK_URL=server.url).stdout
         assert json.loads(output)["balance"] == 100 + 20  # the withdrawal is refunded
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "line", COMMANDS["Watch a race"].splitlines(), ids=lambda line: " ".join(line.split()[1:4])
+)
+def test_scenarios_show_a_race(line):
+    """`naive` loses nothing if its callers happen not to overlap."""
+    command, _, result = line.partition("# ")
+    words = re.split(r"\.\.\.|user \d has \d+ too little,|\d+", result)
+    expected = re.compile(".*".join(map(re.escape, map(str.strip, words))))
+    runs = (invoke(*command.split()[1:], code=None).output for _ in range(5 if "naive" in command else 1))
+    assert any(expected.search(" ".join(each.split())) for each in runs)
 
 
 # --- the other pages ------------------------------------------------------------------------------

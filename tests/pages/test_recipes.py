@@ -10,7 +10,7 @@ from shared.examples.recipes import DAY, section
 from redislock import Client
 
 PAGES = {
-    "README": section("README.md", "### Credits", "### Locks"),
+    "README": section("README.md", "## Idempotency keys", "## Locust"),
     "tutorial": [  # the first two parts explain withdrawals without ids, and leave this state
         'from redislock import Client; client = Client(); client.init("alice", 70)',
         *section("docs/tutorial.md", "## 3.", "## 5."),
