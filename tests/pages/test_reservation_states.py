@@ -72,8 +72,8 @@ def test_call_does_what_the_table_and_the_diagram_say(client, state, call):
     enter_state(client, state)
     before = client.balance("ida")
     result = CALLS[call](client)
-    assert f"{result.status}, {result.state}" == cell.strip("*")
-    assert (client.balance("ida") != before) == cell.startswith("**")
+    assert f"{result.status}, {result.state}" == cell.removesuffix(" ±")
+    assert (client.balance("ida") != before) == cell.endswith(" ±")
     assert present_state(client) == documented_arrows().get((state, call), state)
     if result.status == "missing":
         assert result.refused_by is None
