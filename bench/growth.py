@@ -1,6 +1,6 @@
 """Measure the server's CPU time for each call with few and many holders, waiters, reservations and keys.
 
-    python -m bench.growth    measure, and write growth.json and the table in docs/explanation/scaling.md
+    python -m bench.growth    measure, and write growth.json and the table in docs/reference/benchmarks.md
 
 Each size has its own server, and the servers take turns. The calls are in `growth_calls.py`.
 """
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 RESULT: Final = Path(__file__).with_suffix(".json")
-PAGE: Final = report.TOP / "docs/explanation/scaling.md"
+PAGE: Final = report.TOP / "docs/reference/benchmarks.md"
 SIZES: Final = (10, 10_000)
 BATCH: Final = 200
 OWN_ROW_ABOVE: Final = 2  # a call that grows by a larger factor gets its own row
@@ -126,7 +126,7 @@ def _rows(calls: dict[str, Any]) -> Iterator[str]:
         yield row(tied, "{} (tie)")
     if similar:
         yield row(similar, "{}")
-    yield from (row([name], "**{}**") for name in growing)
+    yield from (row([name], "{}") for name in growing)
 
 
 def render(page: str, result: dict[str, Any]) -> str:

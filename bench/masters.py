@@ -1,6 +1,6 @@
 """Estimate how many more withdrawals a cluster can make with more masters.
 
-    python -m bench.masters    measure for two minutes; write masters.json and the table in scaling.md
+    python -m bench.masters    measure for two minutes; write masters.json and the table in benchmarks.md
 
 The busiest master limits a cluster. So this counts withdrawals with idempotency keys per CPU second of that
 master, which needs no core for each master. There is no network, and there are no replicas.
@@ -24,7 +24,7 @@ from bench.figures import ROUNDS, SECONDS, two_digits
 from redislock._servers.cluster import TemporaryCluster
 
 RESULT: Final = Path(__file__).with_suffix(".json")
-PAGE: Final = Path(__file__).parents[1] / "docs" / "explanation" / "scaling.md"
+PAGE: Final = Path(__file__).parents[1] / "docs" / "reference" / "benchmarks.md"
 MASTERS: Final = (1, 2, 4, 8)
 CALLERS: Final = 1_000
 ACCOUNTS: Final = {"1,000 accounts": 1_000, "one account": 1}

@@ -6,10 +6,8 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
   of a strategy gave up, its cell also has their share.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
   `asyncio/redislock` selects one client of a benchmark. `asyncio/` gives this layout to one figure, too.
-- With the word `conditions` instead of figures, the text says how the benchmarks were measured. With
-  `variation`, it says how much the rounds of all benchmarks have varied.
-- With `settings`, the table of docs/production.md keeps its text, and gets new figures in its last columns.
-- With `recommended`, a sentence of README gives the rate of the settings that this page recommends.
+- With the word `conditions` instead of figures, the text says how the benchmarks were measured. `machine`
+  omits the versions of the clients. `variation` says how much the rounds of all benchmarks have varied.
 
 A cell shows the median of the rounds. All benchmarks of a table must belong to one group, whose results must
 come from one commit.
@@ -27,7 +25,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from bench.figures import FIGURES, show, two_digits
-from bench.rows import GROUPS, OF_STRATEGIES, RECOMMENDED, ROWS
+from bench.rows import GROUPS, OF_STRATEGIES, ROWS
 
 if TYPE_CHECKING:
     from bench.job import Sample
@@ -141,28 +139,6 @@ def _describe_variation() -> str:
     )
 
 
-def _describe_recommended() -> str:
-    """Return README's sentence about the settings that docs/production.md recommends."""
-    rate = _Cell("rate", load()["safe-64"]["clients"][RECOMMENDED])
-    return (
-        f"With the [recommended settings](docs/production.md#choose-what-may-be-lost) ({RECOMMENDED}),\n"
-        f"64 asyncio tasks with idempotency keys make {rate} withdrawals per second, all on one machine."
-    )
-
-
-def _update_settings(old: str) -> str:
-    """Return the table of settings with current figures. Each row begins with the name of a client."""
-    results = load()
-    one, many = (results[f"safe-{n}"]["clients"] for n in (1, 64))
-    head, rule, *rows = old.splitlines()
-    lines = [head, rule]
-    for row in rows:
-        name, crash, failover, disk, *_ = row.strip("| ").split(" | ")
-        cells = _Cell("mean", one[name]), _Cell("p99", one[name]), _Cell("rate", many[name])
-        lines.append(f"| {' | '.join([name, crash, failover, disk, *map(str, cells)])} |")
-    return "\n".join(lines)
-
-
 def _conditions(results: list[dict[str, Any]]) -> str:
     """Say how the results were measured. Commits with the same conditions share a paragraph."""
     commits: dict[str, list[str]] = {}
@@ -177,14 +153,14 @@ def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
     if figures == ["variation"]:
         return _describe_variation()
-    if figures == ["recommended"]:
-        return _describe_recommended()
     results = load()
     benchmarks = [name.partition("/")[0] for name in names]
     if missing := [benchmark for benchmark in benchmarks if benchmark not in results]:
         sys.exit(f"there are no results of {', '.join(missing)}; measure their group with --save")
     if figures == ["conditions"]:
         return _conditions([results[name] for name in names])
+    if figures == ["machine"]:
+        return re.sub(r"; Python .*", ".", _conditions([results[name] for name in names]))
     if not any(group.keys() >= set(benchmarks) for group in GROUPS.values()):
         sys.exit(f"{', '.join(benchmarks)} do not take turns; put them into one group or separate tables")
     titles, rows = [FIGURES[figure].title for figure in figures], {}
@@ -208,10 +184,9 @@ def render(page: str) -> str:
 
     def replace(match: re.Match[str]) -> str:
         figures, *names = match[2].split()
-        text = _update_settings(match[3]) if figures == "settings" else table(figures.split(","), names)
-        return f"{match[1]}\n{text}\n{match[4]}"
+        return f"{match[1]}\n{table(figures.split(','), names)}\n{match[3]}"
 
-    return re.sub(r"(<!-- bench: (.*?) -->)\n(.*?)(<!-- bench end -->)", replace, page, flags=re.DOTALL)
+    return re.sub(r"(<!-- bench: (.*?) -->)\n.*?(<!-- bench end -->)", replace, page, flags=re.DOTALL)
 
 
 def update_pages() -> None:

@@ -80,7 +80,7 @@ def _clients(kind: str, *names: str, **settings: Any) -> tuple[Client, ...]:
 
 
 def _with_idempotency_keys() -> dict[str, Row]:
-    """Return the benchmarks of "Speed in Python" in README.md. One thread has no calls to batch."""
+    """Return the benchmarks of "Batching" in benchmarks.md. One thread has no calls to batch."""
     with_key = {"idempotency_key": True}
     ours, redis_py, glide = _clients("asyncio", options=with_key)
     batching = Client("redis-py with batching", "redis_py", "asyncio", {**with_key, "batching": True})
@@ -281,7 +281,7 @@ _STRATEGIES: Final = {
 }
 _SAFE: Final = {"safe-1": _safe_settings("1 task", 1), "safe-64": _safe_settings("64 tasks", 64)}
 GROUPS: Final = {
-    # Readers compare all rates in README with each other, and with the server's CPU time, which limits them.
+    # Readers compare these rates with each other, and with the server's CPU time, which limits them.
     "readme": _CLIENTS | _with_idempotency_keys() | _SAFE | _STRATEGIES | _SERVER,
     "busy": {
         "busy-sync": _busy("sync", "1 thread", 1),

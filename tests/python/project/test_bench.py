@@ -18,6 +18,7 @@ from redislock import Client
 from redislock._servers.redis import TemporaryServer
 
 TOP = Path(__file__).parents[3]
+BENCHMARKS = TOP / "docs" / "reference" / "benchmarks.md"
 
 pytestmark = pytest.mark.ci  # not a part of the package
 
@@ -135,6 +136,22 @@ def test_saved_results_appear_in_pages(report):
         report.render(page.format("rate", "old"))
 
 
+def test_machine_is_named_without_the_versions_of_the_clients(report):
+    report.save("sync", "abc", "today: a server; a CPU, 2 cores; Python 3.11.2, redis 8. Medians.", {})
+    assert report.table(["machine"], ["sync"]) == "Commit abc, today: a server; a CPU, 2 cores."
+
+
+def test_the_page_shows_each_benchmark_and_names_the_commit_of_its_group(bench):
+    page = BENCHMARKS.read_text(encoding="utf-8")
+    shown, described = set(), set()
+    for figures, names in re.findall(r"<!-- bench: (\S+) (.+) -->", page):
+        (described if figures in ("conditions", "machine") else shown).update(
+            re.findall(r"(?<!\S)[\w.-]+", names)
+        )
+    assert shown == set(bench("rows").ROWS)
+    assert [name for name, group in bench("rows").GROUPS.items() if described.isdisjoint(group)] == []
+
+
 def test_a_client_that_only_a_later_row_has_gets_a_column(report):
     report.save("keys-sync", "abc", "today", {"redis-py": [{"rate": 1}]})
     report.save("keys", "abc", "today", {"redis-py": [{"rate": 2}], "batching": [{"rate": 3}]})
@@ -154,12 +171,6 @@ def test_variation_is_that_of_the_timings(report):
     }
     report.save("sync", "abc", "", clients)
     assert re.findall(r"\d+", report.table(["variation"], [])) == ["10", "18"]
-
-
-def test_readme_gets_the_rate_of_the_recommended_settings(bench, report):
-    runs = {"no persistence": [{"rate": 9000}], bench("rows").RECOMMENDED: [{"rate": 1234}]}
-    report.save("safe-64", "abc", "today", runs)
-    assert " 1,200 " in report.render("<!-- bench: recommended -->\n<!-- bench end -->")
 
 
 def test_a_group_takes_turns_and_is_saved_after_another_has_failed(bench, report, monkeypatch, capsys):
@@ -231,7 +242,7 @@ def test_a_call_that_ties_is_not_shown_as_growing(bench):
     assert page.splitlines()[3:6] == [
         "| keys | noisy | 0.1 ms | 0.25 ms (tie) |",
         "| keys | near | 0.1 ms | 0.15 ms |",
-        "| keys | slow | 0.1 ms | **12 ms** |",
+        "| keys | slow | 0.1 ms | 12 ms |",
     ]
 
 
@@ -275,16 +286,20 @@ def test_large_inputs_runs_all_its_calls(bench, tmp_path):
 
 def test_rebuild_measures_the_figures_of_its_saved_result(bench, tmp_path):
     rebuild = bench("rebuild")
-    saved = json.loads(rebuild.RESULT.read_bytes())["write"]
+    result = json.loads(rebuild.RESULT.read_bytes())
+    saved = result["write"]
     assert rebuild.measure_write(f"sqlite:///{tmp_path}/changes.db", 10).keys() == saved.keys()
-    guide = (TOP / "docs" / "how-to" / "changes.md").read_text(encoding="utf-8")
-    assert f"{saved['accounts']:,} accounts in {saved['seconds']:.0f} seconds" in guide
+    page = BENCHMARKS.read_text(encoding="utf-8")
+    assert f"{saved['accounts']:,} accounts in {saved['seconds']:.0f} seconds" in page
+    assert f"Commit {result['commit']}" in page
 
 
 def test_many_accounts_measures_the_figures_of_the_page(bench):
     many_accounts = bench("many_accounts")
-    small, large = json.loads(many_accounts.RESULT.read_bytes())["seconds"].values()
-    page = (TOP / "docs" / "reference" / "benchmarks.md").read_text(encoding="utf-8")
+    result = json.loads(many_accounts.RESULT.read_bytes())
+    small, large = result["seconds"].values()
+    page = BENCHMARKS.read_text(encoding="utf-8")
+    assert f"Commit {result['commit']}" in page
     for command in many_accounts.measure(10):
         assert f"| `{command}` | {small[command]} s | {large[command]} s |" in page
 
