@@ -30,7 +30,9 @@ import redislock.asyncio
 
 [CLUSTER_CONF] = blocks(MOVE, "text")
 RELAY, AUDIT, HEALTH, EXPORT_URL = blocks(MOVE, "sh")
-FIRST_ROW, SECOND_ROW = re.findall(r"(?m)^\| .+ \| \[(.+?)\]", MOVE)  # the procedures in the guide's table
+# The procedure for each finding in the guide's table.
+ROWS = dict(re.findall(r"(?m)^\| (.+) \| \[(.+?)\]", MOVE))
+FROM_FILES, FORCE_FAILOVER = dict.fromkeys(ROWS.values())
 # How to recognize and stop a server that has lost its nodes.conf.
 [(SHOW_NODES, ALONE, STOP_SERVER)] = re.findall(
     r"(?s)lost its `nodes.conf`.+? run `(.+?)`.+?`(.+?)`.+?`(.+?)`", MOVE
@@ -450,7 +452,7 @@ def test_stalled_master_has_all_payments_after_a_later_restart_and_failover(oper
     file = operator.pairs[0][0].newest_aof()
     file.write_bytes(file.read_bytes().replace(b"\r\n*3\r\n", b"\r\n?3\r\n", 1))
     assert operator.examine_first_pair("last") == set()
-    operator.replace_master(0, SECOND_ROW)
+    operator.replace_master(0, FORCE_FAILOVER)
     assert operator.pairs[0][0] is stalled
     check_each_payment_counts_once(operator, database, customers.paid + paid)
 
@@ -459,7 +461,7 @@ def restart_with_old_replica(operator, key):
     paid = cut_power(operator, key)
     cut_off(operator.pairs[0][1], key)
     assert operator.examine_first_pair(key) == {"old", "usable"}
-    assert key in operator.perform(FIRST_ROW).by("LRANGE")
+    assert key in operator.perform(FROM_FILES).by("LRANGE")
     return paid
 
 
@@ -469,7 +471,7 @@ def restart_with_empty_replica(operator, key):
     operator.run("rm -rf /var/lib/redis/appendonly* /var/lib/redis/dump.rdb", replica)
     append_zeros(master)
     assert operator.examine_first_pair(key) == {"empty", "old"}
-    assert key in operator.perform(FIRST_ROW).by("LRANGE")
+    assert key in operator.perform(FROM_FILES).by("LRANGE")
     return paid
 
 
@@ -479,7 +481,7 @@ def restart_with_old_replica_and_zeros_on_master(operator, key):
     cut_off(replica, key)
     append_zeros(master)
     assert operator.examine_first_pair(key) == {"old"}
-    assert key in operator.perform(FIRST_ROW).by("LRANGE")
+    assert key in operator.perform(FROM_FILES).by("LRANGE")
     return paid
 
 
@@ -487,10 +489,10 @@ def restart_with_old_master(operator, key):
     paid = cut_power(operator, key)
     cut_off(operator.pairs[0][0], key)
     assert operator.examine_first_pair(key) == {"usable"}
-    history = operator.perform(FIRST_ROW, last=5).by("LRANGE")
+    history = operator.perform(FROM_FILES, last=5).by("LRANGE")
     assert f"-{PRICE} " in history
     assert key not in history
-    operator.replace_master(0, SECOND_ROW)
+    operator.replace_master(0, FORCE_FAILOVER)
     return paid
 
 
@@ -498,7 +500,7 @@ def crash_only_master(operator, key):
     paid = pay_as_ann(operator, [key])
     operator.pairs[0][0].kill()
     assert operator.examine_first_pair(key) == {"synced", "usable"}
-    operator.replace_master(0, SECOND_ROW)
+    operator.replace_master(0, FORCE_FAILOVER)
     return paid
 
 
@@ -515,6 +517,27 @@ def test_no_payment_is_lost_if_the_replica_does_not_take_over(operator, database
     ):
         paid += failure(operator, failure.__name__)
     check_each_payment_counts_once(operator, database, paid)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("operator", ["redis-7.0"], indirect=True)
+def test_replica_that_an_upgraded_master_has_emptied_is_not_promoted(operator, database):
+    newer = find_redis(8, 8).path
+    operator.move()
+    master, replica = operator.pairs[0]
+    paid = pay_as_ann(operator, ["last"])
+    operator.run("redis-cli SHUTDOWN", master)
+    master.install(newer)
+    operator.run("redis-server /etc/redis/redis.conf", master)
+    poll(lambda: operator.run("redis-cli DBSIZE", replica, check=False) == "0\n")
+    master.kill()
+
+    assert operator.examine_first_pair("last") == {"synced", "empty", "old", "usable"}
+    assert operator.perform(FORCE_FAILOVER, last=4).by("DBSIZE") == "0\n"  # the check before the takeover
+    replica.install(newer)
+    procedure = ROWS["the replica is empty or old, even if it has synced"]
+    assert "last" in operator.perform(procedure).by("LRANGE")
+    check_each_payment_counts_once(operator, database, paid + pay_as_ann(operator, ["next"]))
 
 
 @pytest.mark.timeout(300)

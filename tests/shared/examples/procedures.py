@@ -91,6 +91,10 @@ class Machine:
         self.processes[SERVER_PORT].kill()
         self.processes[SERVER_PORT].wait()
 
+    def install(self, server):
+        """Give this machine another version than the others. A running server keeps its own."""
+        link_programs(self.root / "bin", server)
+
     def newest_aof(self):
         return max(self.data.rglob("*.aof"), key=lambda file: file.stat().st_mtime)
 
@@ -239,7 +243,8 @@ class Operator:
         }
 
     def _shell(self, command, machine, **options):
-        variables = {"PATH": self._path, "REDISCLI_AUTH": self.password, "LD_PRELOAD": None}
+        path = f"{machine.root / 'bin'}:{self._path}"
+        variables = {"PATH": path, "REDISCLI_AUTH": self.password, "LD_PRELOAD": None}
         command = ["sh", "-c", self.localize(command, machine)]
         return programs.start(command, cwd=machine.root, **variables, **options)
 
