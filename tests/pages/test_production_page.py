@@ -26,6 +26,7 @@ from shared.examples.procedures import (
     bytes_to_remove,
     poll,
 )
+from shared.examples.recipes import section
 from shared.processes import programs
 from shared.processes.command_line import OK, REFUSED, invoke
 from shared.relay.relay_steps import STREAM, changes
@@ -378,6 +379,20 @@ def test_key_of_a_command_lasts_as_long_as_that_of_the_application(operator, mon
     for key, days in {deposit.split()[-1]: 7, "order-17": 7, "webhook": 400}.items():
         seconds = int(operator.run(f"redis-cli TTL 'redislock:{{ann}}:once:{key}'", operator.master))
         assert seconds == pytest.approx(days * 86_400, abs=600)
+
+
+def test_application_may_warn_of_a_low_balance(operator, capsys):
+    [init] = re.findall(r"`redislock (init .+?)`", SET_UP)
+    command(operator, *init.split())
+    command(operator, "deposit", "ann", 600)
+    with redislock.Client(operator.url() + PATIENT) as client:
+        names = {"client": client}
+        for each in section("docs/how-to/payments.md", "## When the balance is low", "## Payouts"):
+            if each.startswith(("def ", "LOW =")):
+                exec(each, names)
+        for _ in range(2):
+            assert names["charge"]("ann", 101, "request").balance == 499
+    assert capsys.readouterr().out.count("few credits left") == 1
 
 
 def test_all_urls_of_the_application_keep_keys_for_the_same_time():

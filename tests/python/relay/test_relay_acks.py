@@ -10,6 +10,7 @@ from shared.examples import changes_guide
 from shared.examples.acl_rules import documented_rule
 from shared.processes.command_line import FAULT, OK, invoke
 from shared.relay.relay_steps import STREAM, before_next, changes, finish
+from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
 import redislock
@@ -73,6 +74,19 @@ def test_claim_waits_for_the_replica(own_server, database, cli, request):
     assert "idempotency_key" not in message
     request.getfixturevalue("replica")
     cli(*claim, own_server.url + PATIENT)
+
+
+@pytest.mark.parametrize("prefix", ["redislock", "shop-a"])
+def test_documented_user_claims_the_stream(own_server, replica, raw, database, prefix):
+    rule = [word.replace("redislock", prefix) for word in documented_rule("relay", "production.md")]
+    raw.execute_command("ACL", "SETUSER", "relay", *rule)
+    key = f"{prefix}:changes:database"
+    raw.hset(key, "id", "another database")
+    url = own_server.url.replace("://", "://relay:relay-password@") + PATIENT
+    invoke("relay", "--claim-stream", "--database", database, "--url", url, "--prefix", prefix, code=OK)
+    [(database_id,)] = query(database, "SELECT id FROM redislock_database")
+    with redis.Redis.from_url(replica.url, decode_responses=True) as on_replica:
+        assert on_replica.hget(key, "id") == database_id
 
 
 def test_trimming_needs_no_replica(own_server, replica, ann_has_100, make_relay, raw, monkeypatch):
