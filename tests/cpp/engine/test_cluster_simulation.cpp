@@ -3,6 +3,7 @@
 //
 // - Safety: a running client does not turn to a former master, so it never pays there after it has seen the
 //   successor. It may stay with a master whose replacement it has missed.
+//   Its exceptions depend on whom the client trusts, so a refused answer and a name must not widen that.
 // - Recovery: when the cluster is healthy again, the client finds each master.
 //
 // Each exception is a named condition here, and is stated in docs/reference/guarantees-servers.md.
@@ -73,6 +74,7 @@ private:
         std::set<std::string>
             replaced;  // masters whose replacement it has noticed, and that it has not seen since
         bool has_turned_to_former = false;
+        bool shares_address = false;  // the master with a replica, in the last accepted answer
 
         bool has_listed(const std::string& id) const {
             return std::any_of(listed.begin(), listed.end(),
@@ -267,6 +269,9 @@ private:
         if (!client_->knows_ids && (is_unexpected || has_address_of_another(told.source)))
             has_mistaken_node_ = true;
         has_heard_old_file_ = has_heard_old_file_ || told.source.has_old_file;
+        const std::size_t earlier_nodes = std::exchange(known_nodes_, client_->addresses().size());
+        if (!is_accepted && known_nodes_ > earlier_nodes)
+            failure_ = "TRUST: a refused answer has added a node";
         if (!is_accepted) return;
         const auto ranges = cluster_.slots_of(told.source);
         for (std::size_t shard = 0; shard < shards_.size(); ++shard) note_route(told, shard, ranges[shard]);
@@ -289,19 +294,26 @@ private:
         const pod& named = cluster_.pods[told.source.file.reigns[shard].master];
         const bool has_other_id = told.kind == evidence::kind::slots && named.id != record.master_id;
         if (before == no_node || (before == record.node && !has_other_id)) return;
+        if (told.kind == evidence::kind::slots && before != record.node &&
+            client_->addresses()[record.node].had_several_addresses)
+            failure_ = "TRUST: a name of several pods has become a master";
         record.has_turned_to_former = cluster_.truth[shard].master != cluster_.number_of(named);
         std::string excuse = excuse_for_turn(told, named, range, record);
         if (excuse.empty() && before == record.node) excuse = excuse_for_address(named, record);
         if (record.has_turned_to_former && !excuse.empty()) note_exception(excuse);
-        // A master and its replica can share a host name, so a new id there is no sign of a replacement.
-        const bool is_same_name = before == record.node && client_->addresses()[before].has_host_name();
+        // A master and its replica can share an address, so a new id there is no sign of a replacement.
+        const bool is_shared =
+            before == record.node && (client_->addresses()[before].has_host_name() || record.shares_address);
         const std::string earlier = std::exchange(record.master_id, named.id);
-        if (earlier != named.id && !is_same_name) record.replaced.insert(earlier);
+        if (earlier != named.id && !is_shared) record.replaced.insert(earlier);
     }
 
     static void note_listing(const wire::slot_range& range, shard_record& record) {
         record.most_replicas = std::max(record.most_replicas, range.replicas.size());
         record.master_id = range.master.id;
+        record.shares_address = std::any_of(
+            range.replicas.begin(), range.replicas.end(),
+            [&](const wire::listed_node& replica) { return replica.address == range.master.address; });
         record.listed = {{range.master.address.host, range.master.id}};
         for (const auto& replica : range.replicas) record.listed.emplace(replica.address.host, replica.id);
         for (const auto& [host, id] : record.listed) {
@@ -420,6 +432,7 @@ private:
     bool has_name_ = true;
     bool is_idle_ = false;
     bool is_excused_ = false;
+    std::size_t known_nodes_ = 1;
     bool has_heard_old_file_ = false;
     bool has_mistaken_node_ = false;
     std::string steps_;
