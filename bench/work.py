@@ -82,7 +82,7 @@ def withdraw_command(user: str, idempotency_key: str = "") -> list[str]:
     """Return the command of a withdrawal by script, as `add_short_path` in the core builds it."""
     keys = keys_of(user)
     names = [keys.balance, keys.history, keys.reservations]
-    arguments = ["lua", user, str(-AMOUNT), str(FLOOR), str(HISTORY)]
+    arguments = ["lua", user, str(-AMOUNT), str(FLOOR), "default"]  # the limit of the history
     if idempotency_key:
         names.append(keys.once + idempotency_key)
         arguments += [idempotency_key, str(TTL_MS)]

@@ -33,7 +33,8 @@ def test_run_counts_round_trips_and_passes_the_consistency_check(postgres, strat
     # BEGIN, UPDATE, INSERT and COMMIT, and a SELECT except for atomic. A failed attempt has no INSERT.
     per_success = 4 if strategy == "atomic" else 5
     assert per_success * ok <= report.round_trips <= (per_success + 0.1) * report.attempts
-    assert report.statements == report.round_trips + 3 * report.transactions  # BEGIN sets three time limits
+    # BEGIN also sets three time limits, and the level of messages.
+    assert report.statements == report.round_trips + 4 * report.transactions
     assert any("Python threads" in each for each in report.notes)
     with sql.connect(postgres.url) as client:
         assert client.balance(f"{report.settings.prefix}:1") is None

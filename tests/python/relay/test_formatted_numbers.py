@@ -4,6 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
+from shared.processes.command_line import OK, invoke
 from shared.servers.checked_scripts import CheckingProxy
 from shared.timing.waiting import in_background, wait_until
 
@@ -89,6 +90,7 @@ def test_no_script_passes_a_lua_number_to_a_command(start_server, make_relay, st
     relay = make_relay(proxy.url)
     with redislock.Client(proxy.url, history_limit=1, timeout=30, change_stream=True) as client:
         use_accounts(client, raw)
+    invoke("record", "--url", proxy.url, code=OK)
     assert relay.drain(30), relay.error
     assert proxy.unused == set()
     assert "errorstat_UNFORMATTED" not in raw.info("errorstats")  # also of scripts in the background
