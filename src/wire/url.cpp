@@ -332,10 +332,10 @@ result<options> parse_url(std::string_view url) {
 }
 
 std::string options::redacted() const {
-    const auto& prefix = *std::find_if(prefixes.begin(), prefixes.end(), [this](const url_prefix& candidate) {
+    const auto& start = *std::find_if(prefixes.begin(), prefixes.end(), [this](const url_prefix& candidate) {
         return candidate.scheme == scheme && candidate.deployment == deployment;
     });
-    std::string text(prefix.text);
+    std::string text(start.text);
     if (scheme == wire::scheme::memory) return text + path;
     if (!username.empty() || !password.empty()) {
         // Without a password, the user name is probably one: redis://PASSWORD@host.
