@@ -29,9 +29,6 @@ protected:
 
     discovery(engine::loop& loop, locator_owner& owner) noexcept : loop_(loop), owner_(owner) {}
 
-    /// The request is answered, or has failed. If it was the last open one, the timer is no longer set.
-    virtual void on_answer(server_backend& server, const pending_request& request) = 0;
-
     void wake_at(nanos at) { loop_.timers().arm(*this, at); }
     /// When the next round may begin. It is random.
     nanos end_of_pause();
@@ -60,6 +57,9 @@ protected:
     locator_owner& owner_;
 
 private:
+    /// The request is answered, or has failed. If it was the last open one, the timer is no longer set.
+    virtual void on_answer(server_backend& server, const pending_request& request) = 0;
+
     struct open_question {
         server_backend* server;
         request_ptr request;
