@@ -15,6 +15,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "model_client.hpp"
@@ -87,8 +88,8 @@ private:
 
     // After an exception, the client knows the wrong master, so nothing more can be expected of it.
     bool has_ended() const { return !failure_.empty() || is_excused_; }
-    void note_exception(const std::string& excuse) {
-        if (!std::exchange(is_excused_, true)) ++counts["loss: " + excuse];
+    void note_exception(std::string_view excuse) {
+        if (!std::exchange(is_excused_, true)) ++counts["loss: " + std::string(excuse)];
     }
 
     bool chance(std::uint64_t one_in) { return random_.below(one_in) == 0; }
@@ -255,7 +256,7 @@ private:
         const bool has_seen_successor = former.file.reigns[former.shard].epoch < record.newest_epoch;
         if (!has_seen_successor && !record.has_turned_to_former) return;
         if (is_excused_) return;
-        const std::string excuse = record.has_turned_to_former ? "" : excuse_for_address(former, record);
+        const std::string_view excuse = record.has_turned_to_former ? "" : excuse_for_address(former, record);
         if (excuse.empty()) failure_ = "LOSS: the client has paid on the former master " + name(former);
         else note_exception(excuse);
     }
@@ -298,7 +299,7 @@ private:
             client_->addresses()[record.node].had_several_addresses)
             failure_ = "TRUST: a name of several pods has become a master";
         record.has_turned_to_former = cluster_.truth[shard].master != cluster_.number_of(named);
-        std::string excuse = excuse_for_turn(told, named, range, record);
+        std::string_view excuse = excuse_for_turn(told, named, range, record);
         if (excuse.empty() && before == record.node) excuse = excuse_for_address(named, record);
         if (record.has_turned_to_former && !excuse.empty()) note_exception(excuse);
         // A master and its replica can share an address, so a new id there is no sign of a replacement.
@@ -324,7 +325,7 @@ private:
     }
 
     // The client has not changed its route, but a former master has got that address.
-    std::string excuse_for_address(const pod& former, const shard_record& record) const {
+    std::string_view excuse_for_address(const pod& former, const shard_record& record) const {
         if (!client_->knows_ids) return "without CLUSTER MYID, a node gets the address of another";
         if (former.has_old_file) return "a node starts from an old file";
         const bool is_name = client_->addresses()[record.node].has_host_name();
@@ -335,8 +336,8 @@ private:
     }
 
     // The client has turned to the former master `named`.
-    std::string excuse_for_turn(const evidence& told, const pod& named, const wire::slot_range& range,
-                                const shard_record& record) const {
+    std::string_view excuse_for_turn(const evidence& told, const pod& named, const wire::slot_range& range,
+                                     const shard_record& record) const {
         if (has_heard_old_file_ || named.has_old_file) return "a node starts from an old file";
         if (has_mistaken_node_) return "without CLUSTER MYID, a node gets the address of another";
         const bool is_own_word = &told.source == &named;
@@ -386,14 +387,14 @@ private:
         for (std::size_t shard = 0; shard < shards_.size() && !has_ended(); ++shard) {
             const pod* paid = nullptr;
             for (int call = 0; call < 200 && paid == nullptr; ++call) paid = client_->pay(shard);
-            const std::string excuse = paid == nullptr ? excuse_for_outage() : "none";
+            const std::string_view excuse = paid == nullptr ? excuse_for_outage() : "none";
             if (excuse.empty())
                 failure_ = "OUTAGE: the client does not find the master of shard " + std::to_string(shard);
-            ++counts["outage: " + excuse];
+            ++counts["outage: " + std::string(excuse)];
         }
     }
 
-    std::string excuse_for_outage() const {
+    std::string_view excuse_for_outage() const {
         const address_book& known = client_->addresses();
         bool reaches_pod = has_name_;
         for (node_number node = 0; node < known.size(); ++node)
