@@ -287,7 +287,13 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Raise an error if its name is invalid.")
         .def_static("check_order", &accounts_factory::check_order, "qty"_a, "request_id"_a, "user"_a,
                     "Only check these arguments.");
+}
 
+void define_requests_for_budgets(factory_class<accounts_factory, 0>& type) {
+    const auto none = py::none();
+    const py::arg_v key = "idempotency_key"_a = none;
+    const py::arg_v timeout = "timeout"_a = none;
+    const py::arg_v overrides = "overrides"_a = py::dict();
     type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "request_id"_a, "hold"_a,
              "token"_a, timeout, overrides,
              "Reserve for `hold` seconds. `budgets` is one budget, or a dict with an amount for each.\n"
@@ -333,6 +339,7 @@ void register_accounts(py::module_& m) {
                  "lock_wait"_a = seconds(settings.lock_wait), "lock_lease"_a = seconds(settings.lock_lease),
                  "floor"_a = settings.floor, "change_stream"_a = none, "backlog"_a = none);
     define_changes(type);
+    define_requests_for_budgets(type);
     type.def("balance", &accounts_factory::balance, "user"_a, "timeout"_a = none,
              "Read the balance. The result is None if the account does not exist.")
         .def("history", &accounts_factory::history, "user"_a, "limit"_a = none, "timeout"_a = none,

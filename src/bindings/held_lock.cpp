@@ -55,9 +55,7 @@ std::optional<python_held_lock> next_lost(const py::object& seconds) {
     return python_held_lock(std::move(found), nullptr, false);
 }
 
-}  // namespace
-
-void register_held_lock(py::module_& m) {
+void define_held_lock(py::module_& m) {
     define_class<python_held_lock>(m, "HeldLock", "A lock that was acquired.")
         .def_property_readonly("names", &names_of)
         .def_property_readonly(
@@ -114,6 +112,12 @@ void register_held_lock(py::module_& m) {
             "Release the lock without waiting for the reply.")
         .def("give_back_after", &python_held_lock::give_back, "operation"_a,
              "Run an operation that has not started, and then release the lock. Wait for neither.");
+}
+
+}  // namespace
+
+void register_held_lock(py::module_& m) {
+    define_held_lock(m);
     m.def("next_lost", &next_lost, "seconds"_a,
           "Wait until a lock acquired with `renew` or `watched` is lost, or an object with\n"
           "`reports_deletion` is deleted. Return the lock, or None after `seconds`.\n"
