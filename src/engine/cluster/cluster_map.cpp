@@ -375,7 +375,7 @@ bool cluster_map::may_take_over(const claim& claimed, const node_state& master) 
     const bool is_related = is_replica || (!master.id.empty() && claimed.id == master.id);
     const auto known = members_.find(claimed.id);
     const std::size_t most_replicas = known == members_.end() ? 0 : known->second.most_replicas;
-    const bool has_rejoined = most_replicas > 0 && claimed.has_known_replica;
+    const bool has_rejoined = most_replicas > 0 && claimed.has_its_address && claimed.has_known_replica;
     if (!is_related && !has_rejoined && claimed.is_asked_address) return false;  // perhaps of another cluster
     if (is_replica && claimed.has_its_address) return true;
     // The successor of a former master does not replicate from it, so one replica is missing.
