@@ -55,18 +55,18 @@ struct ledger_test : strategy_test {};
 
 TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
     auto call = run(&init_always);
-    EXPECT_TRUE(
-        reactor.shared().oldest().ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent "
-                                            "init a 3 0 100  60000   replaces=yes"))
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(
+        " 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent "
+        "p:{a}:load-test init a 3 0 default  60000   replaces=anything mark=none"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
     answer({bulk("status=ok balances=3")});
     EXPECT_EQ(call->text(), "ok 3");
     auto if_missing = run(&init_if_missing);
     const auto words = reactor.shared().oldest();
-    EXPECT_NE(words.find(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
+    EXPECT_NE(words.find(" 6 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
         << words;
-    EXPECT_TRUE(words.ends_with(" 60000   replaces=yes if_missing=yes")) << words;
+    EXPECT_TRUE(words.ends_with(" 60000   if_missing=yes replaces=anything mark=none")) << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=ok balances=50")});
     EXPECT_EQ(if_missing->text(), "ok 50");
@@ -75,14 +75,14 @@ TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
 TEST_F(ledger_test, deposit_is_sent_again_only_with_a_key) {
     auto call = run(&deposit);
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent deposit a 3 0 100"))
+        " 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent deposit a 3 0 default"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
     answer({bulk("status=overflow balances=9007199254740991")});
     EXPECT_EQ(call->text(), "overflow 9007199254740991");
     auto keyed = run(&deposit, make_change("id", max_exact_amount));
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " p:{a}:once:id p:{a}:absent deposit a 999999999999999 0 100 id 86400000"));
+        " p:{a}:once:id p:{a}:absent deposit a 999999999999999 0 default id 86400000"));
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(keyed->text(), "=ok 97");
@@ -119,7 +119,7 @@ TEST_F(ledger_test, balance_is_a_read) {
     auto reserved = reactor.submit<balance_call>(&balance, config);
     answer({number(1), bulk("5")});
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent balance a 0 0 100"));
+        " 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent balance a 0 0 default"));
     answer({bulk("status=ok balances=7")});
     EXPECT_EQ(**reserved->outcome(), 7) << "after expired reservations were returned";
 }
@@ -153,12 +153,12 @@ outcome find_request(engine::context& ctx, const settings& settings, const chang
 
 TEST_F(ledger_test, find_asks_again_with_all_budgets_of_the_request) {
     auto call = run(&find_request, make_change("id"));
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent outcome a 0 0 100 id 0"))
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent outcome a 0 0 default id 0"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::read);
     answer({bulk("status=other_budgets budgets=a;a~stock")});
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        "{a}:stock:once:id {a}:absent outcome a;a~stock -,- 0,0 100 id 0"))
+        "{a}:stock:once:id {a}:absent outcome a;a~stock -,- 0,0 default id 0"))
         << reactor.shared().oldest();
     answer({bulk("status=ok balances=3,97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
@@ -187,7 +187,7 @@ TEST_F(ledger_test, interrupted_reservation_is_cancelled_only_if_it_was_sent) {
     answer({bulk("status=ok state=reserved")});
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(words.starts_with("EVAL ")) << "it cannot fail with NOSCRIPT";
-    EXPECT_TRUE(words.ends_with(" cancel a 3 0 100 id 86400000   hold=30000 token=t1")) << words;
+    EXPECT_TRUE(words.ends_with(" cancel a 3 0 default id 86400000   hold=30000 token=t1")) << words;
 }
 
 // ---- settle

@@ -28,7 +28,7 @@ TEST_F(lua_strategy, sends_one_script_call) {
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(words.starts_with("EVALSHA ")) << words;
     EXPECT_TRUE(
-        words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent lua a -3 0 100"))
+        words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent lua a -3 0 default"))
         << words;
     EXPECT_EQ(policy(), engine::resend::never);
     reactor.pass(20 * millisecond);
@@ -42,7 +42,7 @@ TEST_F(lua_strategy, with_a_key_sends_the_record_and_may_be_sent_again) {
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(
         words.ends_with(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:my id p:{a}:absent "
-                        "lua a -3 0 100 my id 86400000"))
+                        "lua a -3 0 default my id 86400000"))
         << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=insufficient balances=2 replayed=yes")});
@@ -96,7 +96,7 @@ struct lock_strategy : strategy_test {
     // Whether the next request calls the ledger with the token.
     bool asks_ledger() const {
         const auto words = reactor.shared().oldest();
-        return words.find(" p:{a}:lock lock a -3 0 100 ") != std::string::npos &&
+        return words.find(" p:{a}:lock lock a -3 0 default ") != std::string::npos &&
                words.ends_with(" 86400000  " + token);
     }
     std::string release_arguments() const { return "1 p:{a}:lock " + token; }
@@ -227,7 +227,7 @@ TEST_F(lock_strategy, repeated_request_is_answered_by_the_ledger_without_waiting
         auto call = start("id");
         reply("somebody else", bulk("50"), 1, 1);
         const auto without_token = reactor.shared().oldest();
-        ASSERT_TRUE(without_token.ends_with(" lock a -3 0 100 id 86400000")) << without_token;
+        ASSERT_TRUE(without_token.ends_with(" lock a -3 0 default id 86400000")) << without_token;
         answer({bulk(answered)});
         EXPECT_EQ(call->code(), text);
         EXPECT_TRUE(reactor.shared().sent.empty());
@@ -305,8 +305,9 @@ struct naive_strategy : strategy_test {};
 
 TEST_F(naive_strategy, reads_computes_and_writes) {
     auto call = run(&withdraw_naive);
-    EXPECT_EQ(reactor.shared().oldest(), "EXISTS p:{a}:reservations | GET p:{a}:balance | TIME");
-    answer({number(0), bulk("100"), list({bulk("1700000000"), bulk("123456")})});
+    EXPECT_EQ(reactor.shared().oldest(),
+              "EXISTS p:{a}:reservations | GET p:{a}:balance | TIME | LLEN p:{a}:history");
+    answer({number(0), bulk("100"), list({bulk("1700000000"), bulk("123456")}), number(110)});
     EXPECT_EQ(
         reactor.shared().oldest(),
         "SET p:{a}:balance 97 | LPUSH p:{a}:history -3 97 1700000000123 naive | LTRIM p:{a}:history 0 99");
@@ -317,13 +318,13 @@ TEST_F(naive_strategy, reads_computes_and_writes) {
 
 TEST_F(naive_strategy, without_a_change_writes_nothing) {
     auto missing = run(&withdraw_naive);
-    answer({number(0), nil(), list({bulk("1"), bulk("1")})});
+    answer({number(0), nil(), list({bulk("1"), bulk("1")}), number(0)});
     EXPECT_EQ(missing->text(), "missing");
     auto insufficient = run(&withdraw_naive);
-    answer({number(0), bulk("2"), list({bulk("1"), bulk("1")})});
+    answer({number(0), bulk("2"), list({bulk("1"), bulk("1")}), number(0)});
     EXPECT_EQ(insufficient->text(), "insufficient 2");
     auto overflow = run(&deposit_naive);
-    answer({number(0), bulk("9007199254740990"), list({bulk("1"), bulk("1")})});
+    answer({number(0), bulk("9007199254740990"), list({bulk("1"), bulk("1")}), number(0)});
     EXPECT_EQ(overflow->text(), "overflow 9007199254740990");
     EXPECT_TRUE(reactor.shared().sent.empty());
 }

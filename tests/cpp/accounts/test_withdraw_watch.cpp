@@ -113,7 +113,7 @@ TEST_F(watch_strategy, missing_account_ends_after_the_read) {
 TEST_F(watch_strategy, account_with_reservations_is_changed_by_the_script) {
     auto call = start();
     answer_exclusive(read_replies_with_other_keys(bulk("40")));
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" watch a -3 0 100")) << reactor.shared().oldest();
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(" watch a -3 0 default")) << reactor.shared().oldest();
     answer({bulk("status=ok balances=97")});
     EXPECT_EQ(call->text(), "ok 97") << "after expired reservations were returned";
 }
@@ -137,7 +137,7 @@ TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
     answer_exclusive(read_replies(bulk("2")));
     EXPECT_FALSE(call->finished());
     EXPECT_TRUE(
-        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 100 id 86400000"))
+        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 default id 86400000"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("ask_ledger")});
@@ -155,7 +155,7 @@ TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
     auto call = start("id");
     answer_exclusive(read_replies_with_other_keys(bulk("50")));
     ASSERT_TRUE(
-        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 100 id 86400000"));
+        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 default id 86400000"));
     answer({bulk("ask_ledger")});
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
@@ -170,7 +170,7 @@ TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
 // EXEC also succeeds if the script has applied nothing.
 TEST_F(watch_strategy, with_a_change_stream_commits_with_the_script) {
     config.client = make_client_state(*key_scheme::make("p", ""), true);
-    const std::string arguments = " p:changes watch a -3 0 100   1000000";
+    const std::string arguments = " p:changes watch a -3 0 default   1000000";
     auto call = start();
     answer_exclusive(read_replies(bulk("100")));
     EXPECT_TRUE(exclusive_connection().oldest().starts_with("MULTI | EVALSHA "));
@@ -292,7 +292,7 @@ TEST_F(watch_strategy, lost_commit_with_a_key_reads_the_record) {
     reactor.settle();
     answer_exclusive(read_replies_with_other_keys(bulk("97")));
     ASSERT_TRUE(
-        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 100 id 86400000"));
+        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 default id 86400000"));
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
 }

@@ -79,7 +79,8 @@ bool is_ledger_record(memory::driver& driver, std::string_view text) {
     memory::test_client client(driver.server());
     client("SET", ann.keys().balance, 100);
     client("SET", ann.keys().record("id"), text);
-    client("ZADD", ann.keys().reservations(), "9999999999999", "45 id");  // for the seed `reservation`
+    client("SET", ann.rules.client->scheme.keys_of("bob")->record("id"), text);  // for the seed `transfer`
+    client("ZADD", ann.keys().reservations(), "9999999999999", "45 id");         // for the seed `reservation`
     auto request = accounts::request_of(ann.keys(), 0, "id");
     request.budgets[0].amount.reset();
     const accounts::charges everything{};
