@@ -215,7 +215,8 @@ def test_documented_deletion_removes_only_this_person(bank, relay, raw, database
     finish(relay)
     bank.delete("ann")
     finish(relay)
-    execute(database, *documented("DELETE FROM").split(";"))
+    _begin, *anonymize, _commit = documented("BEGIN;\nUPDATE").split(";")
+    execute(database, *anonymize, documented("DELETE FROM"))
     assert {name for (name,) in changes(database, "account")} == {"bob"}
     assert (bank.balance("ann"), bank.balance("bob")) == (None, 95)
     assert not raw.exists(bank.keys("ann")["history"], bank.keys("ann")["reservations"])
