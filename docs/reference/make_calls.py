@@ -63,12 +63,13 @@ def methods(cls: type) -> dict:
     }
 
 
-def class_lines(path: str, cls: type):
+def class_lines(path: str, cls: type, owners: dict[str, str]):
+    """Yield the lines of a class. `owners` has the class under which each line of a method stands so far."""
     module, _, name = path.rpartition(".")
     if name != cls.__name__:
-        yield f"- **`{path}`**: Another name for `{module}.{cls.__name__}`."
+        yield f"- `{path}`: Another name for `{module}.{cls.__name__}`."
         return
-    own, line = methods(cls), f"- **`{path}`**: {summary(cls.__doc__)}"
+    own, line = methods(cls), f"- `{path}`: {summary(cls.__doc__)}"
     if module.endswith(".asyncio"):
         twin = path.replace(".asyncio.", ".")
         blocking = methods(pkgutil.resolve_name(twin))
@@ -76,10 +77,17 @@ def class_lines(path: str, cls: type):
         line += f" It has the methods of `{twin}`{omitted}."
         own = {method_name: member for method_name, member in own.items() if method_name not in blocking}
     yield line
-    yield from (f"  - {describe(method_name, member)}" for method_name, member in own.items())
+    repeated: dict[str, list[str]] = {}
+    for method_name, member in own.items():
+        text = describe(method_name, member)
+        if owners.setdefault(text, path) == path:
+            yield f"  - {text}"
+        else:
+            repeated.setdefault(owners[text], []).append(f"`{method_name}`")
+    yield from (f"  - As in `{owner}`: {', '.join(names)}." for owner, names in repeated.items())
 
 
-def page_lines(page: str):
+def page_lines(page: str, owners: dict[str, str]):
     text = (HERE / f"{page}.md").read_text(encoding="utf-8")
     yield f"\n#{text.splitlines()[0]}\n"
     for path in re.findall(r"^\.\. (?:auto|py:)(?:class|exception|function):: (\S+)$", text, re.MULTILINE):
@@ -87,7 +95,7 @@ def page_lines(page: str):
         if path.startswith("pytest_redislock."):
             yield f"- The fixture `{path.partition('.')[2]}`: {summary(inspect.getdoc(found))}"
         elif inspect.isclass(found):
-            yield from class_lines(path, found)
+            yield from class_lines(path, found, owners)
         elif inspect.isroutine(found):  # not an alias of a type
             yield f"- {describe(path, found)}"
 
@@ -105,7 +113,8 @@ def render() -> str:
     """Return the page."""
     os.environ["LOCUST_SKIP_MONKEY_PATCH"] = "1"  # it is too late for this
     lines = [INTRODUCTION, "## Commands\n", *command_lines("redislock", typer.main.get_command(app))]
-    lines += [line for page in PAGES for line in page_lines(page)]
+    owners: dict[str, str] = {}
+    lines += [line for page in PAGES for line in page_lines(page, owners)]
     return "\n".join(lines) + "\n"
 
 
