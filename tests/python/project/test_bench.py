@@ -152,6 +152,12 @@ def test_the_page_shows_each_benchmark_and_names_the_commit_of_its_group(bench):
     assert [name for name, group in bench("rows").GROUPS.items() if described.isdisjoint(group)] == []
 
 
+def test_all_figures_come_from_one_commit():
+    """If this fails, measure the others again, or change this statement of the page."""
+    saved = [each.read_text(encoding="utf-8") for each in TOP.glob("bench/*.json")]
+    assert len({commit for text in saved for commit in re.findall(r'"commit": "(\w+)"', text)}) == 1
+
+
 def test_a_client_that_only_a_later_row_has_gets_a_column(report):
     report.save("keys-sync", "abc", "today", {"redis-py": [{"rate": 1}]})
     report.save("keys", "abc", "today", {"redis-py": [{"rate": 2}], "batching": [{"rate": 3}]})
