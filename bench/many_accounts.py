@@ -21,6 +21,7 @@ import redis
 
 from bench import machine, report
 from bench.busy import DelayingProxy
+from bench.relay import wait_until_copied
 from redislock.testing import TemporaryServer
 
 RESULT: Final = Path(__file__).with_suffix(".json")
@@ -38,12 +39,13 @@ def time_command(url: str, *arguments: str) -> float:
     return round(time.monotonic() - start, 1)
 
 
-def time_commands(url: str, raw: redis.Redis, database: str, accounts: int) -> dict[str, float]:
+def time_commands(
+    url: str, raw: redis.Redis, relay: subprocess.Popen[bytes], database: str, accounts: int
+) -> dict[str, float]:
     balances = {f"balance:{number}": number for number in range(accounts)}
     raw.mset(balances)
     seconds = {"record": time_command(url, "record")}
-    while raw.xlen("redislock:changes"):
-        time.sleep(0.05)
+    wait_until_copied(raw, relay)
     seconds["audit"] = time_command(url, "audit", "--database", database)
     rebuild = ("rebuild", "--database", database, "--before", datetime.now(UTC).isoformat())
     seconds["rebuild"] = time_command(url, *rebuild)
@@ -67,7 +69,7 @@ def measure(accounts: int) -> dict[str, float]:
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as relay:
             try:
                 url = server.url.replace(f":{server.port}", f":{proxy.port}")
-                return time_commands(url, raw, database, accounts)
+                return time_commands(url, raw, relay, database, accounts)
             finally:
                 relay.terminate()
 

@@ -36,7 +36,8 @@ def start_relay(url: str) -> Iterator[subprocess.Popen[bytes]]:
         yield relay
 
 
-def _wait_until_copied(raw: redis.Redis, relay: subprocess.Popen[bytes]) -> None:
+def wait_until_copied(raw: redis.Redis, relay: subprocess.Popen[bytes]) -> None:
+    """Wait until the stream is empty. Raise an error if the relay ends or takes too long."""
     if not raw.exists(STREAM):
         raise RuntimeError("the client does not write to the change stream")
     deadline = time.monotonic() + timed.TIMEOUT
@@ -53,7 +54,7 @@ def run_with_relay(job: Job) -> Sample:
         with start_relay(job.url) as relay:
             with Client(job.url, timeout=timed.TIMEOUT) as client:
                 client.init("first", 1)
-            _wait_until_copied(raw, relay)  # so the start of the relay is not measured
+            wait_until_copied(raw, relay)  # so the start of the relay is not measured
             sample = {**timed.run_timed(job), "backlog": raw.xlen(STREAM)}
-            _wait_until_copied(raw, relay)
+            wait_until_copied(raw, relay)
     return sample

@@ -7,6 +7,7 @@ import importlib
 import json
 import re
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -96,6 +97,16 @@ def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
         task = job.Job("", "", url, [], None, 0, 0, users=1, accounts=1, cluster=False, options=each.options)
         keys.append(memory.run_memory(task)["keys"])
     assert keys == [1, 2, 1, 1, 3, 5, 0, 2, 0]
+
+
+def test_dependency_group_has_what_the_commands_and_the_relay_need():
+    project = tomllib.loads((TOP / "pyproject.toml").read_text(encoding="utf-8"))
+    extras = project["project"]["optional-dependencies"]
+
+    def names(requirements):
+        return {re.match(r"[\w-]+", each)[0] for each in requirements}
+
+    assert names(extras["cli"] + extras["sql"]) <= names(project["dependency-groups"]["bench"])
 
 
 def test_two_builds_are_compared():
