@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 import redis
+from shared.clients.adapters import combine_apis_with
+from shared.clients.runtimes import make_runtime
 from shared.cluster.pods import Pods
 from shared.locks.native_locks import Locker
 from shared.network.host_names import HostNames, compile_resolver
@@ -134,6 +136,19 @@ def connect():
     yield make
     for client in clients:
         client.close()
+
+
+@pytest.fixture(params=combine_apis_with("server"))
+def api_and_backend(request):
+    return request.param
+
+
+@pytest.fixture
+def runtime(api_and_backend, url):
+    """A client of each API, for the `url` that the test file provides."""
+    runtime = make_runtime(api_and_backend[0], url, timeout=10.0)
+    yield runtime
+    runtime.close()
 
 
 @pytest.fixture

@@ -4,8 +4,6 @@ import time
 
 import pytest
 import redis
-from shared.clients.adapters import combine_apis_with
-from shared.clients.runtimes import make_runtime
 from shared.locks.lock_types import RENEWED, renewal_of
 from shared.timing.waiting import wait_until
 
@@ -27,18 +25,6 @@ def url(start_server):
 def raw(url):
     with redis.Redis.from_url(url, single_connection_client=True) as client:
         yield client
-
-
-@pytest.fixture(params=combine_apis_with("server"))
-def api_and_backend(request):
-    return request.param
-
-
-@pytest.fixture
-def runtime(api_and_backend, url):
-    runtime = make_runtime(api_and_backend[0], url, timeout=10.0)
-    yield runtime
-    runtime.close()
 
 
 def failed_renewals(caplog, name):

@@ -4,8 +4,6 @@ import time
 
 import pytest
 import redis
-from shared.clients.adapters import combine_apis_with
-from shared.clients.runtimes import make_runtime
 from shared.locks.lock_types import EXCLUSIVE_LOCKS, RENEWED, renewal_of, with_exclusive_locks
 from shared.locks.native_locks import queue_key
 from shared.servers.busy_server import busy_server, connect_redis
@@ -28,16 +26,9 @@ def raw(server):
         yield client
 
 
-@pytest.fixture(params=combine_apis_with("server"))
-def api_and_backend(request):
-    return request.param
-
-
 @pytest.fixture
-def runtime(api_and_backend, server):
-    runtime = make_runtime(api_and_backend[0], server.url, timeout=10.0)
-    yield runtime
-    runtime.close()
+def url(server):
+    return server.url
 
 
 # --- out of memory
