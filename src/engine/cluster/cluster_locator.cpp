@@ -1,6 +1,7 @@
 #include "engine/cluster/cluster_locator.hpp"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 namespace redislock::engine {
@@ -9,7 +10,6 @@ namespace {
 constexpr nanos role_pause = 200 * millisecond;  // between questions to the replicas of a failed master
 // After this time, ask for the slots again: a node that was not its replica may have got them.
 constexpr nanos max_time_for_roles = 5 * second;
-constexpr nanos pause_for_replicas = 1 * second;  // between readings while one is missing
 
 result<slots_answer> to_answer(node_number node, server_backend& server, const pending_request& answered) {
     if (answered.failure) return *answered.failure;
@@ -26,6 +26,12 @@ result<slots_answer> to_answer(node_number node, server_backend& server, const p
 
 }  // namespace
 
+cluster_locator::cluster_locator(engine::loop& loop, locator_owner& owner, node_list& nodes)
+    : discovery(loop, owner),
+      nodes_(nodes),
+      map_(nodes.addresses()),
+      replica_poll_(loop, nodes, map_, std::bind_front(&cluster_locator::on_replicas, this)) {}
+
 node_number cluster_locator::any_master() {
     std::vector<node_number> found = map_.masters();
     const auto has_failed = [this](node_number master) { return map_.failed_recently(master, loop_.now()); };
@@ -41,7 +47,7 @@ std::vector<server_backend*> cluster_locator::sources() {
 }
 
 void cluster_locator::on_refusal(node_number node, const wire::refusal& refusal) {
-    owner_.apply(map_.on_refusal(node, refusal, loop_.now()));
+    act_on(map_.on_refusal(node, refusal, loop_.now()));
     if (refusal.kind != wire::refusal::kind::ask) start();
 }
 
@@ -51,14 +57,18 @@ void cluster_locator::on_unavailable(node_number node) {
 }
 
 void cluster_locator::on_reported_failover(const failover& reported) {
-    owner_.apply(map_.on_reported_failover(reported, loop_.now()));
+    act_on(map_.on_reported_failover(reported, loop_.now()));
+}
+
+void cluster_locator::act_on(const route_change& change) {
+    owner_.apply(change);
+    replica_poll_.start();
 }
 
 // ---- Asking
 
 void cluster_locator::start() {
-    const bool is_busy = timer_is_armed() && !std::exchange(awaits_replicas_, false);
-    if (has_open_questions() || is_busy) return;
+    if (has_open_questions() || timer_is_armed()) return;
     const nanos paced = end_of_pause();
     wake_at(next_readings_.empty() ? paced : loop_.now());
 }
@@ -67,13 +77,11 @@ std::shared_ptr<const topology_reading> cluster_locator::read_topology() {
     auto reading = std::make_shared<topology_reading>();
     reading->ended = async_queue::make(loop_);
     next_readings_.push_back(reading);
-    awaits_replicas_ = false;
     if (!has_open_questions() && unasked_.empty()) wake_at(loop_.now());
     return reading;
 }
 
 void cluster_locator::on_timer() {
-    awaits_replicas_ = false;
     if (has_open_questions()) on_silence();
     else if (!unasked_.empty()) ask_next();
     else ask_first();
@@ -153,7 +161,7 @@ void cluster_locator::on_successor_slots(const result<slots_answer>& answer) {
     if (answer) {
         const judgement judged = map_.on_promoted(*answer, loop_.now());
         if (judged.verdict == verdict::changed) shorten_pauses();
-        owner_.apply(judged.change);
+        act_on(judged.change);
     }
     pause_between_roles();
 }
@@ -169,7 +177,7 @@ void cluster_locator::on_slots(node_number node, const result<slots_answer>& ans
         return;
     }
     const judgement judged = map_.on_slots(*answer, loop_.now());
-    owner_.apply(judged.change);
+    act_on(judged.change);
     const std::string name = nodes_[node].name();
     if (judged.verdict == verdict::no_slots) {
         on_failure({errc::connection_failed, name + " is a cluster node without slots"});
@@ -182,14 +190,12 @@ void cluster_locator::on_slots(node_number node, const result<slots_answer>& ans
         end_round(judged.verdict == verdict::changed);
         finish_readings(std::nullopt);
         if (owner_.has_waiting() || possible_successor() != no_node) start();
-        else if (map_.misses_replicas() && !timer_is_armed()) await_replicas();
     }
 }
 
-// Nothing else would show that a failed node has returned as a replica, and can take over.
-void cluster_locator::await_replicas() {
-    awaits_replicas_ = true;
-    wake_at(loop_.now() + pause_for_replicas);
+void cluster_locator::on_replicas(node_number master, const pending_request& request) {
+    if (const auto answer = to_answer(master, nodes_[master], request)) map_.on_replicas(*answer);
+    nodes_.update();
 }
 
 void cluster_locator::on_failure(const error& reason) {

@@ -12,6 +12,7 @@
 #include "engine/cluster/cluster_map.hpp"
 #include "engine/cluster/discovery.hpp"
 #include "engine/cluster/node_list.hpp"
+#include "engine/cluster/replica_poll.hpp"
 #include "engine/loop/async_queue.hpp"
 
 namespace redislock::engine {
@@ -24,8 +25,7 @@ struct topology_reading {
 
 class cluster_locator final : public discovery {
 public:
-    cluster_locator(engine::loop& loop, locator_owner& owner, node_list& nodes)
-        : discovery(loop, owner), nodes_(nodes), map_(nodes.addresses()) {}
+    cluster_locator(engine::loop& loop, locator_owner& owner, node_list& nodes);
 
     /// Asks the nodes at once. If they are being asked, asks them again afterwards, because that answer may
     /// be older than this call. It does not make the pauses of `start` longer.
@@ -35,7 +35,9 @@ public:
     node_number any_master() override;
     std::vector<node_number> masters() const override { return map_.masters(); }
     std::vector<node_number> replicas() const override { return map_.replicas(); }
-    bool may_use(node_number node, const std::string& id) const override { return map_.may_use(node, id); }
+    bool may_use(node_number node, const std::optional<std::string>& id) const override {
+        return map_.may_use(node, id);
+    }
     nanos failed_over_at() const noexcept override { return map_.failed_over_at(); }
 
     void start() override;
@@ -51,6 +53,7 @@ private:
         successor_slots,  ///< whether the possible successor, which is a master, knows any slots
     };
 
+    void act_on(const route_change& change);
     void on_timer() override;
     void on_silence();
     void ask_first();
@@ -62,14 +65,14 @@ private:
     void on_successor_slots(const result<slots_answer>& answer);
     void pause_between_roles();
     void on_slots(node_number node, const result<slots_answer>& answer);
-    void await_replicas();
+    void on_replicas(node_number master, const pending_request& request);
     void on_failure(const error& reason);
     void finish_readings(const std::optional<error>& failure);
 
     node_list& nodes_;
     cluster_map map_;
+    replica_poll replica_poll_;
     std::vector<node_number> unasked_;                              // in this round, the next one last
-    bool awaits_replicas_ = false;                                  // the timer is armed only for that
     subject subject_ = subject::slots;                              // of the open question
     std::vector<std::shared_ptr<topology_reading>> readings_;       // they end with this round
     std::vector<std::shared_ptr<topology_reading>> next_readings_;  // they need a new round

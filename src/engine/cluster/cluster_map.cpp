@@ -8,13 +8,18 @@
 namespace redislock::engine {
 namespace {
 
-constexpr nanos failed_for = 2 * second;         // how long a node that has failed is asked last
-constexpr nanos same_failover_for = 2 * second;  // see `replace_in_place`
+constexpr nanos failed_for = 2 * second;  // how long a node that has failed is asked last
 
 // Between two attempts to find another node behind one address. If a node redirects to its own address, a
 // load balancer may have chosen a replica, and the next connection can already reach the master.
 constexpr nanos pause_after_removal = 1 * second;
 constexpr nanos pause_after_redirection = 100 * millisecond;
+
+// Those of which the answering node calls itself the master.
+std::size_t count_own_ranges(const slots_answer& answer) {
+    const auto is_own = [&](const wire::slot_range& range) { return range.master.id == answer.source_id; };
+    return static_cast<std::size_t>(std::count_if(answer.ranges.begin(), answer.ranges.end(), is_own));
+}
 
 }  // namespace
 
@@ -59,18 +64,32 @@ bool cluster_map::failed_recently(node_number node, nanos now) const noexcept {
     return now - nodes_[node].failed_at < failed_for;
 }
 
-bool cluster_map::misses_replicas() const {
-    return std::any_of(nodes_.begin(), nodes_.end(), [this](const node_state& node) {
-        const auto known = members_.find(node.id);
-        return node.is_master && known != members_.end() &&
-               node.replica_ids.size() < known->second.most_replicas;
-    });
+std::vector<node_number> cluster_map::failed_masters(nanos now) const {
+    auto found = masters();
+    std::erase_if(found,
+                  [&](node_number master) { return !failed_recently(master, now) && !has_failed(master); });
+    return found;
 }
 
-// After restarts, a former master can have the address of its successor.
-bool cluster_map::may_use(node_number node, const std::string& id) const {
-    const bool may_be_former = was_replaced(id) || disputed_.contains(id);
-    return is_listed_or_exempt(node, id) && !(nodes_[node].is_master && may_be_former);
+std::vector<node_number> cluster_map::masters_of(node_number replica) const {
+    auto found = masters();
+    std::erase_if(found, [&](node_number master) { return !contains(nodes_[master].replicas, replica); });
+    return found;
+}
+
+std::vector<node_number> cluster_map::masters_that_miss_replicas() const {
+    auto found = masters();
+    std::erase_if(found, [this](node_number master) {
+        return nodes_[master].replica_ids.size() >= most_replicas_of(nodes_[master].id);
+    });
+    return found;
+}
+
+// After restarts, a former master can have the address of its successor. Only its id shows this.
+bool cluster_map::may_use(node_number node, const std::optional<std::string>& id) const {
+    const node_state& known = nodes_[node];
+    if (known.is_master && disputed_.contains(id.value_or(known.id))) return false;
+    return !id || (is_listed_or_exempt(node, *id) && !(known.is_master && was_replaced(*id)));
 }
 
 // An IP address that the cluster has named can pass to another deployment. The addresses of the URL and host
@@ -81,9 +100,24 @@ bool cluster_map::is_listed_or_exempt(node_number node, const std::string& id) c
     return role_of(id) != role::none;
 }
 
+// Not for a listed node, which needs no exemption. Another deployment could get its address later.
+void cluster_map::vouch_for(node_number node) {
+    if (role_of(nodes_[node].id) == role::none) nodes_[node].is_vouched_for = true;
+}
+
+// Without CLUSTER MYID, the id that was last listed at this address has to do. Empty if there is none.
+std::string cluster_map::id_of_source(const slots_answer& answer) const {
+    return answer.source_id.empty() ? nodes_[answer.source].id : answer.source_id;
+}
+
 cluster_map::role cluster_map::role_of(const std::string& id) const {
     const auto found = members_.find(id);
     return found == members_.end() ? role::none : found->second.listed_as;
+}
+
+std::size_t cluster_map::most_replicas_of(const std::string& id) const {
+    const auto found = members_.find(id);
+    return found == members_.end() ? 0 : found->second.most_replicas;
 }
 
 bool cluster_map::was_replaced(const std::string& id) const {
@@ -104,7 +138,7 @@ route_change cluster_map::on_refusal(node_number node, const wire::refusal& refu
     }
     const node_number target = add(resolve(node, refusal.address));
     if (refusal.kind == wire::refusal::kind::ask) {
-        nodes_[target].is_vouched_for = true;
+        vouch_for(target);
     } else {
         nodes_[target].is_master = true;
         slots_[refusal.slot] = target;
@@ -124,7 +158,8 @@ route_change cluster_map::on_reported_failover(const failover& reported, nanos n
     const node_number old_master = addresses_.find(reported.old_master);
     if (old_master == no_node || !nodes_[old_master].is_master) return change;
     const node_number successor = add(reported.successor);
-    nodes_[successor].is_vouched_for = true;
+    vouch_for(successor);
+    if (masters().size() == 1) nodes_[successor].is_vouched_for = true;  // see `may_be_rebuilt_replica`
     if (successor == old_master) replace_in_place(old_master, reported.noticed_at, now, change);
     else replace_master(old_master, successor, now, change);
     failed_over_at_ = reported.noticed_at;
@@ -161,9 +196,8 @@ judgement cluster_map::on_slots(const slots_answer& answer, nanos now) {
     }
     note_failbacks(answer);
     if (believes(answer, now) && !omits_new_master(slots_in(answer), now)) return accept(answer, now);
-    note_rival(answer, now);
     nodes_[answer.source].outdated_at = now;
-    judgement refused{verdict::outdated, {}};
+    judgement refused = refuse_rival(answer, failed_masters(now), now);
     if (addresses_[answer.source].had_several_addresses && !nodes_[answer.source].is_master)
         reconnect(answer.source, pause_after_redirection, now, refused.change);  // another node may know more
     return refused;
@@ -173,10 +207,7 @@ judgement cluster_map::on_promoted(const slots_answer& answer, nanos now) {
     if (may_be_rebuilt_replica(answer)) nodes_[answer.source].is_vouched_for = true;
     if (auto refused = refuse_outsider(answer, now)) return std::move(*refused);
     const node_number promoted = answer.source;
-    if (!is_successor(answer)) {
-        note_rival(answer, now);
-        return {verdict::outdated, {}};
-    }
+    if (!is_successor(answer)) return refuse_rival(answer, masters_of(promoted), now);
     if (!answer.source_id.empty()) nodes_[promoted].id = answer.source_id;
     judgement judged{verdict::changed, {}};
     // If a replica has the address of its master, ROLE always shows a master. So the answer counts as a
@@ -187,20 +218,29 @@ judgement cluster_map::on_promoted(const slots_answer& answer, nanos now) {
         if (earlier_id == nodes_[promoted].id) return judged;
         if (earlier_id) nodes_[promoted].replaced_in_place_at = long_ago;  // another failover, however soon
     }
-    for (const node_number master : masters()) {
-        if (contains(nodes_[master].replicas, promoted)) replace_master(master, promoted, now, judged.change);
-    }
+    for (const node_number master : masters_of(promoted))
+        replace_master(master, promoted, now, judged.change);
     judged.change.has_new_routes = true;
     return judged;
+}
+
+// No request has failed, so there is no reason to risk a wrong master, or to forget a replica that may
+// return. Only the master's word on its own replicas counts.
+void cluster_map::on_replicas(const slots_answer& answer) {
+    const std::string id = nodes_[answer.source].id;
+    if (id.empty() || id != id_of_source(answer) || !nodes_[answer.source].is_master) return;
+    for (const auto& range : answer.ranges) {
+        if (range.master.id != id) continue;
+        for (const auto& replica : range.replicas) add_replica(answer.source, replica, range.replicas.size());
+    }
 }
 
 // ---- The rules for answers
 
 // For a node that is as good as unavailable, so that the round continues.
 std::optional<judgement> cluster_map::refuse_outsider(const slots_answer& answer, nanos now) {
-    const auto is_own = [&](const wire::slot_range& range) { return range.master.id == answer.source_id; };
-    const bool is_former_master = nodes_[answer.source].is_master && was_replaced(answer.source_id) &&
-                                  std::any_of(answer.ranges.begin(), answer.ranges.end(), is_own);
+    const bool is_former_master =
+        nodes_[answer.source].is_master && was_replaced(answer.source_id) && count_own_ranges(answer) > 0;
     if (is_former_master || is_foreign(answer)) return judgement{verdict::stranger, {}};
     if (!answer.ranges.empty()) return std::nullopt;
     judgement refused{verdict::no_slots, {}};
@@ -223,9 +263,7 @@ bool cluster_map::is_foreign(const slots_answer& answer) const {
 
 // If the only master has failed, a replica that was set up again with a new id lists no known node, either.
 bool cluster_map::may_be_rebuilt_replica(const slots_answer& answer) const {
-    const auto is_own = [&](const wire::slot_range& range) { return range.master.id == answer.source_id; };
-    return is_foreign(answer) && masters().size() == 1 &&
-           std::all_of(answer.ranges.begin(), answer.ranges.end(), is_own);
+    return is_foreign(answer) && masters().size() == 1 && count_own_ranges(answer) == answer.ranges.size();
 }
 
 // A known replica of a failed master is believed without further evidence. If the client has no id of the
@@ -234,8 +272,8 @@ bool cluster_map::may_be_rebuilt_replica(const slots_answer& answer) const {
 bool cluster_map::is_successor(const slots_answer& answer) const {
     const node_state& asked = nodes_[answer.source];
     // After two failovers in a row, the master's list of replicas is from before the first.
-    if (!asked.is_master && was_replaced(answer.source_id.empty() ? asked.id : answer.source_id))
-        return false;
+    if (!asked.is_master && was_replaced(id_of_source(answer))) return false;
+    if (lacks_other_replicas(id_of_source(answer), answer.connected_replicas)) return false;
     if (!members_.contains(answer.source_id) || answer.source_id == asked.id || asked.is_master) return true;
     return std::any_of(answer.ranges.begin(), answer.ranges.end(), [&](const wire::slot_range& range) {
         const node_number master = slots_[range.first];
@@ -332,23 +370,47 @@ void cluster_map::note_failbacks(const slots_answer& answer) {
     }
 }
 
-// A known node claims the slots of a failed master, and is not believed. But it may be right. So if that
-// master returns, it gets no requests until it has its replicas again, or another node names it.
-void cluster_map::note_rival(const slots_answer& answer, nanos now) {
+// A refused claim of a known node may be right, if the master has failed. So may another known node that
+// names a replaced master, unless the failover is recent. The present master is then *disputed*, and gets no
+// requests. If it has failed, its late replies do not count, either. A running one keeps its connections,
+// because their loss would look like a failure, and confirm the rival.
+judgement cluster_map::refuse_rival(const slots_answer& answer, const std::vector<node_number>& failed,
+                                    nanos now) {
+    const std::string source = id_of_source(answer);
+    const bool is_informed = role_of(source) != role::none && now - failed_over_at_ >= outdated_for;
+    judgement refused{verdict::outdated, {}};
     for (const auto& range : answer.ranges) {
+        const std::string& rival = range.master.id;
         const node_number master = slots_[range.first];
-        if (master == no_node || !failed_recently(master, now) || !members_.contains(range.master.id))
-            continue;
+        if (master == no_node || !members_.contains(rival)) continue;
+        const bool may_be_failback = is_informed && source != rival && was_replaced(rival);
+        if (!may_be_failback && !contains(failed, master)) continue;
         const std::string& id = nodes_[master].id;
-        if (!id.empty() && id != range.master.id) disputed_.insert(id);
+        if (id.empty() || id == rival || !disputed_.emplace(id, rival).second) continue;
+        refused.change.disputed.push_back(master);
+        if (!contains(failed, master)) continue;
+        refused.change.distrusted.push_back(master);
+        refused.change.reconnected.push_back(master);
     }
+    return refused;
 }
 
-void cluster_map::settle_disputes(const slots_answer& answer) {
-    std::erase_if(disputed_, [&](const std::string& id) {
-        return id != answer.source_id ||
-               answer.connected_replicas >= std::max<std::size_t>(1, members_[id].most_replicas);
-    });
+// Whether an accepted answer of `source` ends a dispute. The master and its other replicas cannot: they may
+// be on one side of a partition, where they may even list the rival as a connected replica.
+bool cluster_map::settles(const std::string& source, const std::string& master,
+                          const std::string& rival) const {
+    if (source.empty() || source == master) return false;
+    return source == rival || std::none_of(nodes_.begin(), nodes_.end(), [&](const node_state& node) {
+               return node.id == master && contains(node.replica_ids, source);
+           });
+}
+
+// The poll lets the client know more replicas, and each of them can have taken over and been replaced again.
+// As a successor, it would have the other replicas of the failed master.
+bool cluster_map::lacks_other_replicas(const std::string& id, std::size_t replicas) const {
+    const auto known = members_.find(id);
+    return known != members_.end() && known->second.is_from_poll &&
+           replicas + 1 < known->second.most_replicas;
 }
 
 // Other known nodes count if the client cannot ask the successor, or cannot tell whether it has.
@@ -373,11 +435,10 @@ bool cluster_map::has_failed(node_number master) const {
 bool cluster_map::may_take_over(const claim& claimed, const node_state& master) const {
     const bool is_replica = contains(master.replica_ids, claimed.id);
     const bool is_related = is_replica || (!master.id.empty() && claimed.id == master.id);
-    const auto known = members_.find(claimed.id);
-    const std::size_t most_replicas = known == members_.end() ? 0 : known->second.most_replicas;
+    const std::size_t most_replicas = most_replicas_of(claimed.id);
     const bool has_rejoined = most_replicas > 0 && claimed.has_its_address && claimed.has_known_replica;
     if (!is_related && !has_rejoined && claimed.is_asked_address) return false;  // perhaps of another cluster
-    if (is_replica && claimed.has_its_address) return true;
+    if (is_replica && claimed.has_its_address) return !lacks_other_replicas(claimed.id, claimed.replicas);
     // The successor of a former master does not replicate from it, so one replica is missing.
     if (most_replicas > 0) return claimed.replicas >= most_replicas;
     if (!is_related) return true;  // a new node, or slots were moved
@@ -385,169 +446,6 @@ bool cluster_map::may_take_over(const claim& claimed, const node_state& master) 
     if (claimed.replicas > 0 || claimed.has_reached_master) return true;
     // A cluster of one node has no others to reach. But a name with several addresses shows that there are.
     return claimed.is_only_master && !addresses_.has_name_with_several_addresses();
-}
-
-// ---- Storing an answer
-
-judgement cluster_map::accept(const slots_answer& answer, nanos now) {
-    note_replacements(answer);
-    const std::vector<node_state> before = nodes_;
-    for (const auto& range : answer.ranges) {
-        const node_number master = add(resolve(answer.source, range.master.address));
-        std::vector<node_number> listed;
-        listed.reserve(range.replicas.size());
-        for (const auto& replica : range.replicas)
-            listed.push_back(add(resolve(answer.source, replica.address)));
-        nodes_[master].replicas = std::move(listed);
-    }
-    store_ids(answer);
-    judgement judged{verdict::unchanged, {}};
-    std::vector<node_number> slots = slots_in(answer);
-    const auto known = masters();
-    const auto keeps_slots = [&](node_number master) { return contains(slots, master); };
-    if (slots != slots_ || !std::all_of(known.begin(), known.end(), keeps_slots)) {
-        judged.verdict = verdict::changed;
-        move_slots(std::move(slots), before, now, judged.change);
-    }
-    store_replica_ids(answer);
-    store_members(answer);
-    settle_disputes(answer);
-    const auto listed_replicas = replicas();
-    for (node_number node = 0; node < nodes_.size(); ++node) {
-        nodes_[node].is_vouched_for = false;
-        if (!nodes_[node].is_master && !contains(listed_replicas, node))
-            judged.change.unlisted.push_back(node);
-    }
-    return judged;
-}
-
-// A master without slots was demoted if it is a replica now, or if one of its replicas has its slots.
-// Otherwise, they were moved.
-void cluster_map::move_slots(std::vector<node_number> slots, const std::vector<node_state>& before, nanos now,
-                             route_change& change) {
-    const auto old_slots = std::exchange(slots_, std::move(slots));
-    addresses_.expect_all();
-    change.has_new_routes = true;
-    for (node_number node = 0; node < nodes_.size(); ++node) {
-        const bool was_master = std::exchange(nodes_[node].is_master, contains(slots_, node));
-        if (!was_master || nodes_[node].is_master) continue;
-        const auto slot =
-            static_cast<std::size_t>(std::find(old_slots.begin(), old_slots.end(), node) - old_slots.begin());
-        const node_number successor = slot < slots_.size() ? slots_[slot] : no_node;
-        const bool is_demoted =
-            successor != no_node &&
-            (contains(nodes_[successor].replicas, node) || contains(before[node].replicas, successor) ||
-             contains(before[node].replica_ids, nodes_[successor].id));
-        if (is_demoted) demote(node, successor, now, change);
-        else change.emptied.push_back(node);
-    }
-}
-
-// If a master and its replica have the same address, they are one node, which gets the master's id.
-void cluster_map::store_ids(const slots_answer& answer) {
-    for (const auto& range : answer.ranges) {
-        for (const auto& replica : range.replicas)
-            nodes_[add(resolve(answer.source, replica.address))].id = replica.id;
-        nodes_[add(resolve(answer.source, range.master.address))].id = range.master.id;
-    }
-}
-
-// Slots move to masters. Any other node was a replica, even if the client has never seen it. But a master and
-// its replica can share an address, which then only seems to have a new id.
-void cluster_map::note_replacements(const slots_answer& answer) {
-    for (const auto& range : answer.ranges) {
-        const node_number master = slots_[range.first];
-        if (master == no_node || role_of(range.master.id) == role::master) continue;
-        const bool is_shared =
-            addresses_[master].has_host_name() || contains(nodes_[master].replicas, master);
-        const bool has_same_address = master == find(answer.source, range.master.address);
-        if (!is_shared || !has_same_address) note_replacement(nodes_[master].id);
-    }
-}
-
-// A replica that the answer omits is forgotten: it may have been removed, and would keep its id as the master
-// of another cluster. The exception is the answering one, because a replica omits itself after a restart.
-void cluster_map::store_replica_ids(const slots_answer& answer) {
-    const std::string own_id = answer.source_id.empty() ? nodes_[answer.source].id : answer.source_id;
-    for (const auto& range : answer.ranges) {
-        node_state& master = nodes_[find(answer.source, range.master.address)];
-        const bool keeps_source = own_id != master.id && contains(master.replica_ids, own_id);
-        master.replica_ids.clear();
-        if (keeps_source) master.replica_ids.push_back(own_id);
-        for (const auto& replica : range.replicas) {
-            if (!replica.id.empty() && !contains(master.replica_ids, replica.id))
-                master.replica_ids.push_back(replica.id);
-        }
-    }
-    for (node_state& node : nodes_) {
-        if (!node.is_master) node.replica_ids.clear();
-    }
-}
-
-// The number of replicas in the last answer would not do, because an answer omits the nodes that are down.
-void cluster_map::store_members(const slots_answer& answer) {
-    for (auto& [id, known] : members_) known.listed_as = role::none;
-    for (const auto& range : answer.ranges) {
-        if (range.master.id.empty()) continue;
-        const auto& replica_ids = nodes_[find(answer.source, range.master.address)].replica_ids;
-        const std::size_t most = std::max(members_[range.master.id].most_replicas, replica_ids.size());
-        members_[range.master.id] = {.most_replicas = most, .listed_as = role::master};
-        for (const auto& id : replica_ids)
-            members_[id] = {.most_replicas = std::max(members_[id].most_replicas, most),
-                            .listed_as = role::replica};
-    }
-}
-
-// ---- Failovers
-
-// After a failover, the replica has all slots of its master.
-void cluster_map::replace_master(node_number old_master, node_number successor, nanos now,
-                                 route_change& change) {
-    if (old_master == successor) {
-        replace_in_place(old_master, now, now, change);
-        return;
-    }
-    std::replace(slots_.begin(), slots_.end(), old_master, successor);
-    nodes_[successor].is_master = true;
-    nodes_[successor].promoted_at = now;
-    demote(old_master, successor, now, change);
-}
-
-void cluster_map::demote(node_number old_master, node_number successor, nanos now, route_change& change) {
-    node_state& old = nodes_[old_master];
-    old.is_master = false;
-    old.replica_ids.clear();
-    note_replacement(old.id);
-    if (was_replaced(nodes_[successor].id)) members_[nodes_[successor].id].was_replaced = false;
-    failed_over_at_ = now;
-    change.failovers.push_back({old_master, successor});
-    change.demoted.push_back(old_master);
-}
-
-void cluster_map::note_replacement(const std::string& id) {
-    if (const auto found = members_.find(id); found != members_.end()) found->second.was_replaced = true;
-}
-
-// The successor has the address of the old master, so this node stays a master. But its connections may lead
-// to the old master. Until DNS changes, that one redirects every request, which is still one failover.
-void cluster_map::replace_in_place(node_number master, nanos noticed_at, nanos now, route_change& change) {
-    node_state& node = nodes_[master];
-    if (noticed_at - node.replaced_in_place_at < same_failover_for) {
-        change.emptied.push_back(master);
-        return;
-    }
-    failed_over_at_ = node.replaced_in_place_at = node.reconnected_at = now;
-    node.id.clear();
-    node.replica_ids.clear();
-    change.failovers.push_back({master, master});
-    change.distrusted.push_back(master);  // at once, because new requests are still sent to this node
-    change.reconnected.push_back(master);
-}
-
-void cluster_map::reconnect(node_number node, nanos pause, nanos now, route_change& change) {
-    if (now - nodes_[node].reconnected_at < pause) return;
-    nodes_[node].reconnected_at = now;
-    change.reconnected.push_back(node);
 }
 
 // ---- Addresses

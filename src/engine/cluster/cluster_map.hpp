@@ -11,7 +11,6 @@
 #include <cstdint>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -56,14 +55,13 @@ public:
     std::vector<node_number> masters() const;
     std::vector<node_number> replicas() const;
     const std::vector<node_number>& replicas_of(node_number master) const { return nodes_[master].replicas; }
-    /// Whether a master has fewer replicas than it has had. Only a known replica is believed after a
-    /// takeover.
-    bool misses_replicas() const;
+    /// Those that have fewer replicas than they have had.
+    std::vector<node_number> masters_that_miss_replicas() const;
     bool failed_recently(node_number node, nanos now) const noexcept;
     nanos failed_over_at() const noexcept { return failed_over_at_; }
     /// Whether the server that answers at this node with this id may get more than questions. The id is empty
-    /// if the server belongs to no cluster.
-    bool may_use(node_number node, const std::string& id) const;
+    /// if the server belongs to no cluster, and missing if it has refused CLUSTER MYID.
+    bool may_use(node_number node, const std::optional<std::string>& id) const;
 
     // ---- Evidence from requests
 
@@ -76,12 +74,14 @@ public:
     /// Returns all nodes, in the order in which a round asks them: masters and their replicas first.
     std::vector<node_number> begin_round(random_source& random, nanos now);
     /// Whether answers need `connected_replicas`, which is only after a node has failed.
-    bool needs_connected_replicas() const noexcept { return !failed_in_round_.empty() || !disputed_.empty(); }
+    bool needs_connected_replicas() const noexcept { return !failed_in_round_.empty(); }
     void on_no_answer(node_number node) { failed_in_round_.push_back(node); }
     judgement on_slots(const slots_answer& answer, nanos now);
     /// The answer of a replica of a failed master, after its ROLE has shown a master. It needs
     /// `connected_replicas`.
     judgement on_promoted(const slots_answer& answer, nanos now);
+    /// The answer of a master to `replica_poll`, outside of a round.
+    void on_replicas(const slots_answer& answer);
 
 private:
     /// What the client knows of an address.
@@ -106,6 +106,7 @@ private:
         std::size_t most_replicas = 0;  // that its slots have had in any accepted answer
         role listed_as = role::none;    // in the last one
         bool was_replaced = false;      // as a master, and no answer has listed it since
+        bool is_from_poll = false;      // only `on_replicas` has listed it since the last accepted answer
     };
     struct claim;
 
@@ -115,20 +116,26 @@ private:
     bool is_listed_or_exempt(node_number node, const std::string& id) const;
     bool may_be_rebuilt_replica(const slots_answer& answer) const;
     bool is_successor(const slots_answer& answer) const;
+    void vouch_for(node_number node);
+    std::vector<node_number> masters_of(node_number replica) const;
+    std::vector<node_number> failed_masters(nanos now) const;
+    std::string id_of_source(const slots_answer& answer) const;
     role role_of(const std::string& id) const;
+    std::size_t most_replicas_of(const std::string& id) const;
     bool was_replaced(const std::string& id) const;
     bool omits_new_master(const std::vector<node_number>& slots, nanos now) const;
     bool believes(const slots_answer& answer, nanos now) const;
     claim make_claim(const slots_answer& answer, const wire::slot_range& range) const;
     bool believes(const claim& claimed, node_number master, nanos now) const;
     void note_failbacks(const slots_answer& answer);
-    void note_rival(const slots_answer& answer, nanos now);
-    void settle_disputes(const slots_answer& answer);
+    judgement refuse_rival(const slots_answer& answer, const std::vector<node_number>& failed, nanos now);
+    bool settles(const std::string& source, const std::string& master, const std::string& rival) const;
+    bool lacks_other_replicas(const std::string& id, std::size_t replicas) const;
     bool confirms_failback(const claim& claimed, node_number master, nanos now) const;
     bool may_take_over(const claim& claimed, const node_state& master) const;
     bool has_failed(node_number master) const;
 
-    // Storing what is believed
+    // Storing what is believed (cluster_map_updates.cpp)
     judgement accept(const slots_answer& answer, nanos now);
     void move_slots(std::vector<node_number> slots, const std::vector<node_state>& before, nanos now,
                     route_change& change);
@@ -136,6 +143,8 @@ private:
     void note_replacements(const slots_answer& answer);
     void store_replica_ids(const slots_answer& answer);
     void store_members(const slots_answer& answer);
+    void add_replica(node_number master, const wire::listed_node& replica, std::size_t together);
+    void note_replica(const std::string& id, std::size_t most_replicas);
     void replace_master(node_number old_master, node_number successor, nanos now, route_change& change);
     void replace_in_place(node_number master, nanos noticed_at, nanos now, route_change& change);
     void demote(node_number old_master, node_number successor, nanos now, route_change& change);
@@ -151,7 +160,7 @@ private:
     std::vector<node_number> slots_;
     std::vector<node_state> nodes_;
     std::map<std::string, member> members_;
-    std::set<std::string> disputed_;  // ids of masters; see `note_rival`
+    std::map<std::string, std::string> disputed_;  // the rival's id by the master's; see `refuse_rival`
     nanos failed_over_at_ = long_ago;
 
     // In the present round

@@ -19,12 +19,17 @@ nanos discovery::end_of_pause() {
 
 // ---- Questions
 
-void discovery::ask(server_backend& server, wire::commands question, bool about_cluster) {
-    request_ptr request = loop_.requests().take();
+request_ptr make_question(engine::loop& loop, wire::commands question, bool about_cluster) {
+    request_ptr request = loop.requests().take();
     request->batch.commands = std::move(question);
     request->batch.policy = resend::read;
     request->options.stays_on_server = true;
     request->options.about_cluster = about_cluster;
+    return request;
+}
+
+void discovery::ask(server_backend& server, wire::commands question, bool about_cluster) {
+    request_ptr request = make_question(loop_, std::move(question), about_cluster);
     request->listener = this;
     open_.push_back({&server, request});
     server.shared().send(std::move(request));

@@ -14,6 +14,9 @@
 
 namespace redislock::engine {
 
+/// A request that stays on its server. `about_cluster`: see `pending_request::options`.
+request_ptr make_question(engine::loop& loop, wire::commands question, bool about_cluster);
+
 class discovery : public locator, private reply_listener, protected timer {
 public:
     std::string last_error() const final { return last_error_; }
@@ -33,7 +36,6 @@ protected:
     /// When the next round may begin. It is random.
     nanos end_of_pause();
 
-    /// `about_cluster`: see `pending_request::options`.
     void ask(server_backend& server, wire::commands question, bool about_cluster);
     bool has_open_questions() const noexcept { return !open_.empty(); }
     /// Their answers will be ignored.

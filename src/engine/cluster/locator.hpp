@@ -45,7 +45,9 @@ public:
     /// Whether requests must wait although a master is known.
     virtual bool doubts_master() const noexcept { return false; }
     /// Whether the server that has introduced itself with this id may get requests, see `router::may_use`.
-    virtual bool may_use(node_number /*node*/, const std::string& /*id*/) const { return true; }
+    virtual bool may_use(node_number /*node*/, const std::optional<std::string>& /*id*/) const {
+        return true;
+    }
     virtual nanos failed_over_at() const noexcept { return long_ago; }
 
     /// Asks for the masters soon, unless that is planned or in progress.

@@ -25,6 +25,7 @@ struct route_change {
 
     std::vector<node_number> distrusted;   ///< no longer masters: their replies do not count
     std::vector<node_number> demoted;      ///< the same, but the replies that have arrived are read first
+    std::vector<node_number> disputed;     ///< their open connections may not be usable any more
     std::vector<node_number> emptied;      ///< their slots were moved: silent connections are closed
     std::vector<node_number> reconnected;  ///< a new connection may reach another server
     std::vector<node_number> unlisted;     ///< neither masters nor replicas: subscriptions leave them

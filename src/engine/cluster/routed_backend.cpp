@@ -225,7 +225,7 @@ void routed_backend::on_lookup(endpoint& server) {
     nodes_.addresses().store_lookup(nodes_.number_of(server), server.addresses);
 }
 
-bool routed_backend::may_use(endpoint& server, const std::string& node_id) {
+bool routed_backend::may_use(endpoint& server, const std::optional<std::string>& node_id) {
     return locator_->may_use(nodes_.number_of(server), node_id);
 }
 
@@ -249,6 +249,7 @@ void routed_backend::apply(const route_change& change) {
     for (const node_number node : change.distrusted) nodes_[node].distrust_connections();
     demoted_.insert(demoted_.end(), change.demoted.begin(), change.demoted.end());
     if (!change.demoted.empty()) wake_at(loop_.now() + read_time);
+    for (const node_number node : change.disputed) nodes_[node].check_connections_again();
     for (const node_number node : change.emptied) nodes_[node].close_silent_connections();
     for (const node_number node : change.reconnected) nodes_[node].reconnect();
     for (const node_number node : change.unlisted) nodes_[node].on_left_topology();

@@ -74,7 +74,7 @@ private:
     void on_cluster_detected() override;
     bool has_others() const noexcept override { return has_others_; }
     bool needs_node_ids() const noexcept override { return has_slots(); }
-    bool may_use(endpoint& server, const std::string& node_id) override;
+    bool may_use(endpoint& server, const std::optional<std::string>& node_id) override;
     bool failed_over_recently() const noexcept override;
     // locator_owner
     void apply(const route_change& change) override;

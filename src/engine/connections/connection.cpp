@@ -167,7 +167,7 @@ bool connection::take_first(std::deque<request_ptr>& queue, nanos now) {
 
 // A later reading of the slots can show that the server is a new node of the cluster.
 bool connection::is_stranger() {
-    is_unchecked_ = node_id_ && !endpoint_.router->may_use(endpoint_, *node_id_);
+    is_unchecked_ = !endpoint_.router->may_use(endpoint_, node_id_);
     return is_unchecked_;
 }
 
@@ -177,7 +177,7 @@ void connection::turn_away(request_ptr request) {
     wire::reply refusal;
     refusal.type = wire::reply::kind::failure;
     refusal.text =
-        "TRYAGAIN " + endpoint_.settings.redacted() + " is not the node that the cluster has listed";
+        "TRYAGAIN " + endpoint_.settings.redacted() + " may be a former master, or belong to another cluster";
     request->replies.assign(request->batch.commands.count(), refusal);
     owner_->on_replies(*this, std::move(request));
 }
@@ -580,11 +580,11 @@ void connection::finish_handshake() {
     }
     if (!handshake_.lost.empty()) loop_.log(log_level::debug, "killed lost connections");
     forget_killed(endpoint_, handshake_.lost);
+    is_unchecked_ = handshake_.asks_node_id;
     handshake_ = {};
     replies_.clear();
     client_id_ = handshake->client_id;
     node_id_ = handshake->node_id;
-    is_unchecked_ = node_id_.has_value();
     // With NAT or a proxy, the server sees another address than the local one.
     client_address_ = handshake->address.empty() ? transport_->local_address() : handshake->address;
     endpoint_.ever_connected = true;

@@ -149,6 +149,8 @@ public:
     /// Call this if the server is no longer the master: it may discard the changes that it still confirms.
     /// The connection closes soon, and until then `trusted` is false.
     void distrust();
+    /// Asks `router::may_use` again before the next request.
+    void check_again() noexcept { is_unchecked_ = true; }
     bool trusted() const noexcept { return trusted_; }
     /// Tells the owner, see `connection_owner::on_left_topology`.
     void on_left_topology() { owner_->on_left_topology(*this); }

@@ -67,6 +67,10 @@ void server_backend::distrust_connections() {
     for (connection* open_connection : endpoint_.open) open_connection->distrust();
 }
 
+void server_backend::check_connections_again() {
+    for (connection* open_connection : endpoint_.open) open_connection->check_again();
+}
+
 void server_backend::close_silent_connections() {
     const nanos now = loop_.now();
     for (connection* open_connection : endpoint_.open) {

@@ -37,6 +37,8 @@ public:
     std::deque<request_ptr> take_queued();
     /// Call this if the server is no longer the master: it may discard the changes that it still confirms.
     void distrust_connections();
+    /// Call this if `router::may_use` may have a new answer.
+    void check_connections_again();
     /// Call this if the server has no slots any more, for example because it was removed.
     void close_silent_connections();
     /// Call this if the host name may lead to another server by now. See `shared_channel::reconnect`.

@@ -25,8 +25,9 @@ public:
     /// Whether a handshake asks for the id that the server has in its cluster.
     virtual bool needs_node_ids() const noexcept = 0;
     /// Whether the server with this id may get other requests than questions about the cluster. If not, it
-    /// may belong to another deployment. The id is empty if the server belongs to no cluster.
-    virtual bool may_use(endpoint& server, const std::string& node_id) = 0;
+    /// may belong to another deployment. The id is empty if the server belongs to no cluster, and
+    /// missing if it has refused to say it.
+    virtual bool may_use(endpoint& server, const std::optional<std::string>& node_id) = 0;
     /// A server has said that it belongs to a cluster.
     virtual void on_cluster_detected() = 0;
     /// Whether another server can become the master.

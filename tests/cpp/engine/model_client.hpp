@@ -19,7 +19,7 @@ public:
 
     /// What the client has just been told.
     struct evidence {
-        enum class kind : std::uint8_t { slots, role, redirection };
+        enum class kind : std::uint8_t { slots, role, redirection, replicas };
         evidence::kind kind;
         const pod& source;
         bool is_from_known_node;  ///< the client has taken its address for that of a master or replica
@@ -45,8 +45,7 @@ public:
         for (int attempt = 0; attempt < 4; ++attempt, now += 500 * millisecond) {
             const node_number node = map_.master_of(slot);
             const pod* const reached = node == no_node ? nullptr : connect(node);
-            const bool may_send = reached != nullptr && (!knows_ids || map_.may_use(node, reached->id));
-            if (may_send) {
+            if (reached != nullptr && map_.may_use(node, id_of(*reached))) {
                 const std::size_t master = reached->file.reigns[shard].master;
                 if (master == cluster_.number_of(*reached)) return reached;
                 const evidence told = describe(evidence::kind::redirection, node, *reached);
@@ -74,6 +73,17 @@ public:
                 map_.on_slots(answer_of(node, *reached, map_.needs_connected_replicas()), now).verdict;
             on_evidence(told, judged == verdict::changed || judged == verdict::unchanged);
             if (judged != verdict::stranger) return;
+        }
+    }
+
+    /// As `replica_poll` does, but for all masters at once.
+    void ask_for_replicas() {
+        for (const node_number node : map_.masters_that_miss_replicas()) {
+            const pod* const reached = connect(node);
+            if (reached == nullptr) continue;
+            const evidence told = describe(evidence::kind::replicas, node, *reached);
+            map_.on_replicas(answer_of(node, *reached, false));
+            on_evidence(told, true);
         }
     }
 
@@ -110,8 +120,12 @@ private:
         on_evidence(told, map_.on_promoted(answer_of(node, *reached, true), now).verdict == verdict::changed);
     }
 
+    std::optional<std::string> id_of(const pod& one) const {
+        return knows_ids ? std::optional(one.id) : std::nullopt;
+    }
+
     slots_answer answer_of(node_number node, const pod& source, bool with_role) const {
-        return {node, knows_ids ? source.id : "", cluster_.slots_of(source),
+        return {node, id_of(source).value_or(""), cluster_.slots_of(source),
                 with_role ? source.links.size() : 0};
     }
 

@@ -1,10 +1,11 @@
 // How a client finds a cluster's master again, or keeps it. The nodes are scripted, so that the order of
-// their replies and the times are exact. tests/faults/test_cluster_recovery.py uses real servers.
+// their replies and the times are exact. tests/faults has the tests with real servers.
 #include <gtest/gtest.h>
 
 #include <deque>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "change.hpp"
@@ -25,6 +26,7 @@ struct scripted_node {
     std::string reply_to(const std::string& command) {
         if (command == "CLUSTER SLOTS") return slots;
         if (command == "ROLE") return role();
+        if (command == "CLUSTER MYID" && shows_id) return bulk_bytes(id);
         if (command.starts_with("WAIT")) return ":1\r\n";
         if (!command.starts_with("SET")) return connected_reactor::handshake_replies(command, 1);
         if (!refusal.empty()) return refusal;
@@ -44,6 +46,7 @@ struct scripted_node {
         not_served;  // its reply to changes; empty: it applies them, and replies with its id
     bool is_master = true;
     int connected_replicas = 0;
+    bool shows_id = false;  // in its reply to CLUSTER MYID
     bool stalls = false;
     int changes = 0;
 };
@@ -436,6 +439,104 @@ TEST_F(ids, claim_is_believed_at_once_if_the_master_knows_no_slots) {
     ann.slots = "*0\r\n";
     for (int i = 0; i < 40 && bob.changes == 0; ++i) read_slots(client, ann);
     EXPECT_EQ(pay(client), "+bob");
+}
+
+TEST_F(ids, late_reply_does_not_count_after_a_refused_claim) {
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "bob";
+    make_master(cyd, all_slots({{of_cyd, cyd}}));
+    ann.stalls = bob.stalls = true;
+    const auto late = start(client, resend::never);
+    pass(4 * second);
+    ann.stalls = false;
+    pass(2 * second);
+    EXPECT_EQ(code_of(outcome_of(*late)), "outcome_unknown");
+    EXPECT_EQ(cyd.changes, 0);
+}
+
+TEST_F(ids, disputed_master_is_used_again_when_its_rival_names_it) {
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "bob";
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+    ann.connected_replicas = 1;
+    ann.stalls = false;
+    EXPECT_NE(pay(client), "+ann");
+    bob.stalls = false;
+    pay(client);
+    EXPECT_EQ(pay(client), "+ann");
+}
+
+TEST_F(ids, other_replica_of_a_disputed_master_cannot_end_the_dispute) {
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}, {of_dan, dan}}));
+    make_replica(dan, ann.slots, of_ann);
+    reactor& client = connect(of_ann, &of_cyd);
+    cyd.id = "bob";
+    EXPECT_FALSE(follows_claim(client, all_slots({{of_cyd, cyd}})));
+    ann.stalls = dan.stalls = false;
+    for (int i = 0; i < 3; ++i) EXPECT_NE(pay(client), "+ann");
+}
+
+TEST_F(ids, running_master_is_disputed_if_another_master_names_its_predecessor) {
+    ann.shows_id = bob.shows_id = dan.shows_id = true;
+    make_master(ann, with_dan({{of_ann, ann}, {of_bob, bob}}));
+    make_master(dan, ann.slots);
+    reactor& client = connect(of_ann);
+    make_master(bob, dan.slots = with_dan({{of_bob, bob}}));
+    make_replica(ann, bob.slots, of_bob);
+    EXPECT_EQ(pay(client), "+bob");
+    pass(10 * second);
+    make_master(ann, dan.slots = with_dan({{of_ann, ann}}));  // Bob does not learn of the failback
+    for (int i = 0; i < 10; ++i) read_slots(client, bob);
+    EXPECT_NE(pay(client), "+bob");
+    EXPECT_EQ(ann.changes, 1);  // the one before the failover, because Dan may have missed that
+}
+
+// ---- A missing replica
+
+TEST_F(ids, returned_replica_takes_over_only_with_the_other_replicas) {
+    make_master(ann, all_slots({{of_ann, ann}, {of_bob, bob}, {of_dan, dan}}));
+    reactor& client = connect(of_ann);
+    const std::string with_bob = std::exchange(ann.slots, all_slots({{of_ann, ann}, {of_dan, dan}}));
+    bob.slots = dan.slots = ann.slots;
+    read_slots(client, ann);
+    ann.slots = with_bob;
+    pass(6 * second);
+    ann.stalls = dan.stalls = true;
+    make_master(bob, all_slots({{of_bob, bob}, {of_dan, dan}}));
+    pay(client);
+    pay(client);
+    EXPECT_EQ(bob.changes, 0);
+    bob.connected_replicas = 1;
+    pay(client);
+    EXPECT_EQ(pay(client), "+bob");
+}
+
+TEST_F(ids, missing_replica_is_no_reason_to_change_the_master) {
+    make_master(ann, with_dan({{of_ann, ann}, {of_bob, bob}}));
+    make_master(dan, ann.slots);
+    reactor& client = connect(of_ann);
+    ann.slots = bob.slots = dan.slots = with_dan({{of_ann, ann}});
+    read_slots(client, ann);
+    make_master(cyd, with_dan({{of_cyd, cyd}}));
+    ann.slots = dan.slots = cyd.slots;
+    pass(10 * second);
+    EXPECT_EQ(pay(client), "+ann");
+}
+
+TEST_F(ids, replaced_master_is_a_known_replica_again_for_a_client_that_was_told_of_the_failover) {
+    reactor& told = connect(of_ann);
+    reactor& first = connect(of_ann);
+    make_master(bob, all_slots({{of_bob, bob}}));
+    make_replica(ann, bob.slots, of_bob);
+    EXPECT_EQ(pay(first), "+bob");
+    clients.pop_back();
+    EXPECT_EQ(pay(told), "+bob");
+    bob.slots = all_slots({{of_bob, bob}, {of_ann, ann}});
+    pass(6 * second);
+    bob.stalls = true;
+    make_master(ann, all_slots({{of_ann, ann}}));
+    pay(told);
+    EXPECT_EQ(pay(told), "+ann");
 }
 
 // ---- ROLE

@@ -2,7 +2,8 @@
 // checked:
 //
 // - Safety: a running client does not turn to a former master, so it never pays there after it has seen the
-//   successor. It may stay with a master whose replacement it has missed.
+//   successor. It may stay with a master whose replacement it has missed, but not if it has refused the
+//   successor's answer.
 //   Its exceptions depend on whom the client trusts, so a refused answer and a name must not widen that.
 // - Recovery: when the cluster is healthy again, the client finds each master.
 //
@@ -75,8 +76,18 @@ private:
         std::set<std::string>
             replaced;  // masters whose replacement it has noticed, and that it has not seen since
         bool has_turned_to_former = false;
+        bool has_refused_successor =
+            false;                    // of a failed master, and nothing has spoken for the master since
         bool shares_address = false;  // the master with a replica, in the last accepted answer
 
+        // A replica that shares the master's address remains unknown.
+        void add(const wire::listed_node& one) {
+            if (id_at(one.address.host) == master_id && one.id != master_id) return;
+            listed[one.address.host] = one.id;
+            ever_listed.insert(one.id);
+            addresses.insert({one.id, one.address.host});
+            replaced.erase(one.id);
+        }
         bool has_listed(const std::string& id) const {
             return std::any_of(listed.begin(), listed.end(),
                                [&](const auto& entry) { return entry.second == id; });
@@ -238,6 +249,7 @@ private:
 
     void act() {
         if (chance(3)) client_->read_slots();
+        if (chance(2)) client_->ask_for_replicas();
         pay_everywhere();
     }
 
@@ -253,6 +265,8 @@ private:
     }
 
     void check_loss(const pod& former, const shard_record& record) {
+        if (record.has_refused_successor && former.id == record.master_id && !is_excused_)
+            failure_ = "LOSS: the client has refused the successor, and has paid on " + name(former);
         const bool has_seen_successor = former.file.reigns[former.shard].epoch < record.newest_epoch;
         if (!has_seen_successor && !record.has_turned_to_former) return;
         if (is_excused_) return;
@@ -262,7 +276,7 @@ private:
     }
 
     void on_evidence(const evidence& told, bool is_accepted) {
-        const char* const kinds[] = {"CLUSTER SLOTS", "ROLE", "MOVED"};
+        const char* const kinds[] = {"CLUSTER SLOTS", "ROLE", "MOVED", "about its replicas"};
         log("  " + name(told.source) + " answers " + kinds[static_cast<int>(told.kind)] +
             (is_accepted ? "" : ": refused"));
         const bool is_unexpected = told.kind == evidence::kind::role &&
@@ -273,12 +287,34 @@ private:
         const std::size_t earlier_nodes = std::exchange(known_nodes_, client_->addresses().size());
         if (!is_accepted && known_nodes_ > earlier_nodes)
             failure_ = "TRUST: a refused answer has added a node";
+        if (told.kind == evidence::kind::replicas) return note_replicas(told.source);
+        note_dispute(told, is_accepted);
         if (!is_accepted) return;
         const auto ranges = cluster_.slots_of(told.source);
         for (std::size_t shard = 0; shard < shards_.size(); ++shard) note_route(told, shard, ranges[shard]);
         if (told.kind != evidence::kind::slots) return;
         for (std::size_t shard = 0; shard < shards_.size(); ++shard)
             note_listing(ranges[shard], shards_[shard]);
+    }
+
+    void note_dispute(const evidence& told, bool is_accepted) {
+        const pod& source = told.source;
+        if (!is_accepted) rivals_.insert(cluster_.master_of(source));
+        const bool calls_itself_master = cluster_.master_of(source) == cluster_.number_of(source);
+        for (shard_record& each : shards_) {
+            if (is_accepted && (source.id != each.master_id || !calls_itself_master || has_mistaken_node_))
+                each.has_refused_successor = false;
+        }
+        shard_record& record = shards_[source.shard];
+        const bool is_successor =
+            calls_itself_master && !cluster_.is_former_master(source) && source.id != record.master_id;
+        if (is_accepted || !is_successor || !record.ever_listed.contains(source.id) || has_mistaken_node_)
+            return;
+        // If two masters are listed at one address, the client knows only one of their ids.
+        const auto has_same_node = [&](const shard_record& each) { return each.node == record.node; };
+        if (record.node != no_node && std::count_if(shards_.begin(), shards_.end(), has_same_node) == 1 &&
+            client_->map().failed_recently(record.node, client_->now))
+            record.has_refused_successor = true;
     }
 
     bool has_address_of_another(const pod& one) const {
@@ -305,7 +341,9 @@ private:
         // A master and its replica can share an address, so a new id there is no sign of a replacement.
         const bool is_shared =
             before == record.node && (client_->addresses()[before].has_host_name() || record.shares_address);
-        const std::string earlier = std::exchange(record.master_id, named.id);
+        const bool shows_id =
+            told.kind != evidence::kind::redirection || record.id_at(named.host) == named.id;
+        const std::string earlier = std::exchange(record.master_id, shows_id ? named.id : "");
         if (earlier != named.id && !is_shared) record.replaced.insert(earlier);
     }
 
@@ -315,19 +353,28 @@ private:
         record.shares_address = std::any_of(
             range.replicas.begin(), range.replicas.end(),
             [&](const wire::listed_node& replica) { return replica.address == range.master.address; });
-        record.listed = {{range.master.address.host, range.master.id}};
-        for (const auto& replica : range.replicas) record.listed.emplace(replica.address.host, replica.id);
-        for (const auto& [host, id] : record.listed) {
-            record.ever_listed.insert(id);
-            record.addresses.insert({id, host});
-            record.replaced.erase(id);
+        record.listed.clear();
+        record.add(range.master);
+        for (const auto& replica : range.replicas) record.add(replica);
+    }
+
+    void note_replicas(const pod& master) {
+        for (std::size_t shard = 0; shard < shards_.size(); ++shard) {
+            if (client_->map().master_of(model_cluster::first_slot(shard)) != shards_[shard].node)
+                failure_ = "TRUST: a question about replicas has changed a master";
         }
+        shard_record& record = shards_[master.shard];
+        const wire::slot_range range = cluster_.slots_of(master)[master.shard];
+        if (range.master.id != record.master_id || (client_->knows_ids && master.id != record.master_id))
+            return;
+        record.most_replicas = std::max(record.most_replicas, range.replicas.size());
+        for (const auto& replica : range.replicas) record.add(replica);
     }
 
     // The client has not changed its route, but a former master has got that address.
     std::string_view excuse_for_address(const pod& former, const shard_record& record) const {
         if (!client_->knows_ids) return "without CLUSTER MYID, a node gets the address of another";
-        if (former.has_old_file) return "a node starts from an old file";
+        if (has_heard_old_file_ || former.has_old_file) return "a node starts from an old file";
         const bool is_name = client_->addresses()[record.node].has_host_name();
         if (is_name) return "the successor has answered at the former master's host name";
         return record.replaced.contains(former.id)
@@ -347,7 +394,9 @@ private:
         if (told.is_from_master || (is_known && !is_own_word))
             return "a known node has missed the takeover, too";
         if (has_seen_successor) return "";
-        if (record.id_at(named.host) == named.id && named.id != record.master_id)
+        const bool keeps_name =
+            client_->addresses()[record.node].has_host_name() && record.has_listed(named.id);
+        if ((record.id_at(named.host) == named.id || keeps_name) && named.id != record.master_id)
             return "a known replica has taken over, and was replaced again";
         if (!record.ever_listed.contains(named.id))
             return "a node that the client has never seen was replaced";
@@ -357,12 +406,26 @@ private:
         if (shown > 0 && shown >= record.most_replicas)
             return "as many replicas are shown as the client has seen";
         if (record.most_replicas > 0) return "";
+        if (is_listed_with_another(named))
+            return "a master without known replicas has lost its address to another";
         if (shards_.size() > 1)
             return has_reached_node(named) || !is_own_word
                        ? "a master without known replicas has reached a node"
                        : "";
         return client_->addresses().has_name_with_several_addresses() ? ""
                                                                       : "the cluster seems to have one node";
+    }
+
+    // At one address, in the last accepted answer.
+    bool is_listed_with_another(const pod& master) const {
+        for (const auto& [host, id] : shards_[master.shard].listed) {
+            for (const shard_record& other : shards_) {
+                if (id == master.id && other.master_id != id && other.listed.contains(host) &&
+                    other.id_at(host) == other.master_id)
+                    return true;
+            }
+        }
+        return false;
     }
 
     // Before or after its last restart.
@@ -404,6 +467,9 @@ private:
         if (!has_name_ && std::any_of(cluster_.pods.begin(), cluster_.pods.end(), has_swapped))
             return "without a name in the URL, a node gets the address of another";
         if (has_mistaken_node_) return "without CLUSTER MYID, a node gets the address of another";
+        const auto is_removed = [this](std::size_t rival) { return cluster_.pods[rival].is_removed; };
+        if (shards_.size() == 1 && std::any_of(rivals_.begin(), rivals_.end(), is_removed))
+            return "the rival of the only master was removed";
         for (const model_cluster::reign& present : cluster_.truth) {
             const pod& master = cluster_.pods[present.master];
             const shard_record& record = shards_[master.shard];
@@ -430,6 +496,7 @@ private:
     model_cluster cluster_;
     std::optional<model_client> client_;
     std::vector<shard_record> shards_;
+    std::set<std::size_t> rivals_;  // the pods that refused answers have named as masters
     bool has_name_ = true;
     bool is_idle_ = false;
     bool is_excused_ = false;
