@@ -287,7 +287,10 @@ private:
         const std::size_t earlier_nodes = std::exchange(known_nodes_, client_->addresses().size());
         if (!is_accepted && known_nodes_ > earlier_nodes)
             failure_ = "TRUST: a refused answer has added a node";
-        if (told.kind == evidence::kind::replicas) return note_replicas(told.source);
+        if (told.kind == evidence::kind::replicas) {
+            note_replicas(told.source);
+            return;
+        }
         note_dispute(told, is_accepted);
         if (!is_accepted) return;
         const auto ranges = cluster_.slots_of(told.source);
