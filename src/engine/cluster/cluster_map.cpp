@@ -386,7 +386,9 @@ judgement cluster_map::refuse_rival(const slots_answer& answer, const std::vecto
         const bool may_be_failback = is_informed && source != rival && was_replaced(rival);
         if (!may_be_failback && !contains(failed, master)) continue;
         const std::string& id = nodes_[master].id;
-        if (id.empty() || id == rival || !disputed_.emplace(id, rival).second) continue;
+        if (id.empty() || id == rival || disputed_.contains(id)) continue;
+        disputed_[id] = {.rival = rival,
+                         .may_be_removed = role_of(rival) == role::none && !was_replaced(rival)};
         refused.change.disputed.push_back(master);
         if (!contains(failed, master)) continue;
         refused.change.distrusted.push_back(master);
@@ -395,14 +397,15 @@ judgement cluster_map::refuse_rival(const slots_answer& answer, const std::vecto
     return refused;
 }
 
-// Whether an accepted answer of `source` ends a dispute. The master and its other replicas cannot: they may
-// be on one side of a partition, where they may even list the rival as a connected replica.
-bool cluster_map::settles(const std::string& source, const std::string& master,
-                          const std::string& rival) const {
+// Whether an accepted answer of `source` ends a dispute. The master and its other replicas may be on one side
+// of a partition, where they may even list the rival as a connected replica. But a rival that was removed
+// from the cluster never gives up its claim.
+bool cluster_map::settles(const std::string& source, const std::string& master, const dispute& open) const {
     if (source.empty() || source == master) return false;
-    return source == rival || std::none_of(nodes_.begin(), nodes_.end(), [&](const node_state& node) {
-               return node.id == master && contains(node.replica_ids, source);
-           });
+    if (source == open.rival || open.may_be_removed) return true;
+    return std::none_of(nodes_.begin(), nodes_.end(), [&](const node_state& node) {
+        return node.id == master && contains(node.replica_ids, source);
+    });
 }
 
 // The poll lets the client know more replicas, and each of them can have taken over and been replaced again.

@@ -108,6 +108,11 @@ private:
         bool was_replaced = false;      // as a master, and no answer has listed it since
         bool is_from_poll = false;      // only `on_replicas` has listed it since the last accepted answer
     };
+    /// A refused claim to the slots of a master; see `refuse_rival`.
+    struct dispute {
+        std::string rival;
+        bool may_be_removed = false;  // the rival is a replica that the last accepted answer has omitted
+    };
     struct claim;
 
     // What to believe
@@ -129,7 +134,7 @@ private:
     bool believes(const claim& claimed, node_number master, nanos now) const;
     void note_failbacks(const slots_answer& answer);
     judgement refuse_rival(const slots_answer& answer, const std::vector<node_number>& failed, nanos now);
-    bool settles(const std::string& source, const std::string& master, const std::string& rival) const;
+    bool settles(const std::string& source, const std::string& master, const dispute& open) const;
     bool lacks_other_replicas(const std::string& id, std::size_t replicas) const;
     bool confirms_failback(const claim& claimed, node_number master, nanos now) const;
     bool may_take_over(const claim& claimed, const node_state& master) const;
@@ -160,7 +165,7 @@ private:
     std::vector<node_number> slots_;
     std::vector<node_state> nodes_;
     std::map<std::string, member> members_;
-    std::map<std::string, std::string> disputed_;  // the rival's id by the master's; see `refuse_rival`
+    std::map<std::string, dispute> disputed_;  // by the master's id
     nanos failed_over_at_ = long_ago;
 
     // In the present round

@@ -36,8 +36,7 @@ judgement cluster_map::accept(const slots_answer& answer, nanos now) {
     store_replica_ids(answer);
     store_members(answer);
     const std::string source = id_of_source(answer);
-    std::erase_if(disputed_,
-                  [&](const auto& dispute) { return settles(source, dispute.first, dispute.second); });
+    std::erase_if(disputed_, [&](const auto& entry) { return settles(source, entry.first, entry.second); });
     const auto listed_replicas = replicas();
     for (node_number node = 0; node < nodes_.size(); ++node) {
         nodes_[node].is_vouched_for = false;
