@@ -24,6 +24,16 @@ if(NOT REDISLOCK_HAS_CXX23_LIBRARY)
     "docs/how-to/environments.md), delete the folder `build`, and try again.")
 endif()
 
+# With C++23's longer lifetimes in the range of a `for` loop, GCC 16.2 destroys temporaries that `&&`, `||` or `?:` have
+# never created. This is an option of the folder, not of a target, so that it cannot reach a project that links
+# redislock::client: its loops may rely on these lifetimes. The preset `tidy` sets the result of the check to OFF, because
+# clang-tidy refuses the option.
+include(CheckCompilerFlag)
+check_compiler_flag(CXX -fno-range-for-ext-temps REDISLOCK_HAS_NO_RANGE_FOR_EXT_TEMPS)
+if(REDISLOCK_HAS_NO_RANGE_FOR_EXT_TEMPS)
+  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-fno-range-for-ext-temps>)
+endif()
+
 set(THREADS_PREFER_PTHREAD_FLAG ON)
 find_package(Threads REQUIRED)
 
