@@ -1,5 +1,7 @@
 #include "engine/cluster/address_book.hpp"
 
+#include <algorithm>
+
 namespace redislock::engine {
 
 node_number address_book::find(const wire::server_address& address) const noexcept {
@@ -57,8 +59,7 @@ bool address_book::stands_for_no_server(const entry& name) const noexcept {
 }
 
 bool address_book::has_several_from_url() const noexcept {
-    return std::count_if(entries_.begin(), entries_.end(),
-                         [](const entry& known) { return known.is_from_url; }) > 1;
+    return std::ranges::count_if(entries_, &entry::is_from_url) > 1;
 }
 
 }  // namespace redislock::engine

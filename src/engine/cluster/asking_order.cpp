@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <numeric>
+#include <ranges>
 #include <tuple>
 #include <utility>
 
@@ -53,8 +53,8 @@ turn turn_of(const cluster_view& view, node_number node, bool is_listed, bool re
 
 std::vector<node_number> make_asking_order(const cluster_view& view, bool repeat_unconfirmed,
                                            random_source& random, nanos now) {
-    std::vector<node_number> order(view.nodes.size());
-    std::iota(order.begin(), order.end(), 0);
+    auto order = std::ranges::to<std::vector>(
+        std::views::iota(node_number{0}, static_cast<node_number>(view.nodes.size())));
     for (std::size_t i = order.size(); i > 1; --i) std::swap(order[i - 1], order[random.below(i)]);
     const auto replicas = view.replicas();
     const bool is_due = is_users_address_due(view, now);
@@ -70,8 +70,7 @@ std::vector<node_number> make_asking_order(const cluster_view& view, bool repeat
         return std::tuple(turn_of(view, node, is_listed, repeat_unconfirmed, now),
                           view.failed_recently(node, now));
     };
-    std::stable_sort(order.begin(), order.end(),
-                     [&](node_number one, node_number two) { return rank(one) < rank(two); });
+    std::ranges::stable_sort(order, {}, rank);
     return order;
 }
 

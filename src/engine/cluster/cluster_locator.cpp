@@ -27,7 +27,7 @@ node_number cluster_locator::any_master() {
     const auto is_unusable = [this](node_number master) {
         return view().failed_recently(master, loop_.now()) || view().nodes[master].unconfirmed.has_value();
     };
-    if (!std::all_of(found.begin(), found.end(), is_unusable)) std::erase_if(found, is_unusable);
+    if (!std::ranges::all_of(found, is_unusable)) std::erase_if(found, is_unusable);
     return found.empty() ? no_node : found[loop_.random().below(found.size())];
 }
 
@@ -146,7 +146,7 @@ void cluster_locator::ask_first() {
     note_replies();
     was_address_due_ = is_users_address_due(view(), loop_.now());
     unasked_ = map_.begin_round(loop_.random(), loop_.now());
-    std::reverse(unasked_.begin(), unasked_.end());
+    std::ranges::reverse(unasked_);
     ask_next();
 }
 

@@ -416,8 +416,7 @@ void cluster_map::move_slots(std::vector<node_number> slots, const std::vector<k
         const bool was_master =
             std::exchange(view_.nodes[node].is_master, std::ranges::contains(view_.slots, node));
         if (!was_master || view_.nodes[node].is_master) continue;
-        const auto slot =
-            static_cast<std::size_t>(std::find(old_slots.begin(), old_slots.end(), node) - old_slots.begin());
+        const auto slot = static_cast<std::size_t>(std::ranges::find(old_slots, node) - old_slots.begin());
         const node_number successor = slot < view_.slots.size() ? view_.slots[slot] : no_node;
         const bool is_demoted = successor != no_node &&
                                 (std::ranges::contains(view_.nodes[successor].replicas, node) ||
@@ -440,7 +439,7 @@ void cluster_map::replace_master(node_number old_master, node_number successor,
         return;
     }
     if (!slot) slot = view_.first_slot_of(old_master);
-    std::replace(view_.slots.begin(), view_.slots.end(), old_master, successor);
+    std::ranges::replace(view_.slots, old_master, successor);
     const known_node& replaced = view_.nodes[old_master];
     known_node& promoted = view_.nodes[successor];
     // If the node was no master, its list of replicas is that of an earlier master at this address.

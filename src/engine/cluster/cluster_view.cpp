@@ -34,7 +34,7 @@ std::vector<node_number> cluster_view::replicas() const {
 }
 
 std::optional<std::uint16_t> cluster_view::first_slot_of(node_number master) const {
-    const auto found = std::find(slots.begin(), slots.end(), master);
+    const auto found = std::ranges::find(slots, master);
     if (found == slots.end()) return std::nullopt;
     return static_cast<std::uint16_t>(found - slots.begin());
 }
@@ -116,8 +116,7 @@ std::string_view cluster_view::find_broken_invariant() const {
         if (master >= nodes.size() || !nodes[master].is_master) return "a slot belongs to no master";
         checked = master;
     }
-    if (!std::includes(members.begin(), members.end(), removed.begin(), removed.end()))
-        return "a removed node has never been a member";
+    if (!std::ranges::includes(members, removed)) return "a removed node has never been a member";
     const auto is_stranger = [this](const std::string& id) { return !id.empty() && !members.contains(id); };
     const auto is_no_node = [this](node_number node) { return node >= nodes.size(); };
     for (const known_node& node : nodes) {

@@ -31,9 +31,8 @@ void discovery::ask(backend& server, wire::commands question, bool about_cluster
 }
 
 void discovery::on_complete(pending_request& request) {
-    const auto found = std::find_if(open_.begin(), open_.end(), [&](const open_question& question) {
-        return question.request.get() == &request;
-    });
+    const auto found = std::ranges::find_if(
+        open_, [&](const open_question& question) { return question.request.get() == &request; });
     const open_question answered = std::move(*found);
     open_.erase(found);
     if (open_.empty()) cancel_timer();

@@ -16,8 +16,7 @@ constexpr nanos pause_for_untrusted_master = 100 * millisecond;
 // In an order that is the same in each event loop.
 std::vector<backend*> sorted_masters(backend& servers) {
     std::vector<backend*> masters = servers.masters();
-    std::sort(masters.begin(), masters.end(),
-              [](const backend* one, const backend* two) { return one->name() < two->name(); });
+    std::ranges::sort(masters, {}, &backend::name);
     return masters;
 }
 

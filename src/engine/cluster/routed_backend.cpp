@@ -183,7 +183,7 @@ std::string_view routed_backend::connect_failure(const pending_request& request)
     if (request.routing.channel != nullptr) return request.routing.channel->connect_failure(request);
     const std::vector<backend*> sources = locator_->sources();
     const auto is_up = [&](backend* source) { return source->shared().connect_failure(request).empty(); };
-    if (sources.empty() || std::any_of(sources.begin(), sources.end(), is_up)) return {};
+    if (sources.empty() || std::ranges::any_of(sources, is_up)) return {};
     return sources.front()->shared().connect_failure(request);
 }
 

@@ -31,7 +31,7 @@ result<done> sentinel_list::add_from_url(const wire::server_address& address) {
 }
 
 bool sentinel_list::is_from_url(const server_backend& server) const noexcept {
-    return std::any_of(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
+    return std::ranges::any_of(sentinels_, [&](const sentinel& known) {
         return known.server.get() == &server && !known.is_discovered;
     });
 }
@@ -48,7 +48,7 @@ std::vector<server_backend*> sentinel_list::add_missing(const sentinel_answer& a
     std::vector<server_backend*> added;
     for (const auto& named : answer.service.sentinels) {
         const auto address = addresses_.resolve(answer.source->endpoint().settings.host, named);
-        const auto found = std::find_if(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
+        const auto found = std::ranges::find_if(sentinels_, [&](const sentinel& known) {
             return has_address(known.server->endpoint(), address);
         });
         if (found != sentinels_.end()) {
@@ -67,28 +67,27 @@ std::vector<server_backend*> sentinel_list::add_missing(const sentinel_answer& a
 bool sentinel_list::names(const sentinel_answer& answer, const sentinel& named) const {
     const auto& listed = answer.service.listed_sentinels;
     return answer.source != named.server.get() &&
-           std::any_of(listed.begin(), listed.end(), [&](const wire::server_address& address) {
+           std::ranges::any_of(listed, [&](const wire::server_address& address) {
                return has_address(named.server->endpoint(),
                                   addresses_.resolve(answer.source->endpoint().settings.host, address));
            });
 }
 
 bool sentinel_list::is_named(const sentinel& named, std::span<const sentinel_answer> answers) const {
-    return std::any_of(answers.begin(), answers.end(),
-                       [&](const sentinel_answer& answer) { return names(answer, named); });
+    return std::ranges::any_of(answers, [&](const sentinel_answer& answer) { return names(answer, named); });
 }
 
 bool sentinel_list::are_all_named(std::span<const sentinel_answer> answers) const {
-    return std::all_of(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
+    return std::ranges::all_of(sentinels_, [&](const sentinel& known) {
         return !known.is_discovered || known.is_forgotten || is_named(known, answers);
     });
 }
 
 // Whether the answer comes from a Sentinel of the URL, or names a known Sentinel.
 bool sentinel_list::knows_others(const sentinel_answer& answer) const {
-    return is_from_url(*answer.source) ||
-           std::any_of(sentinels_.begin(), sentinels_.end(),
-                       [&](const sentinel& known) { return !known.is_forgotten && names(answer, known); });
+    return is_from_url(*answer.source) || std::ranges::any_of(sentinels_, [&](const sentinel& known) {
+               return !known.is_forgotten && names(answer, known);
+           });
 }
 
 // A discovered Sentinel is a former one if no answer names it, and another Sentinel has answered with a list.
@@ -99,9 +98,9 @@ bool sentinel_list::is_former(const sentinel& candidate, std::span<const sentine
     const auto is_own = [&](const sentinel_answer& answer) {
         return answer.source == candidate.server.get();
     };
-    const auto own = std::find_if(answers.begin(), answers.end(), is_own);
+    const auto own = std::ranges::find_if(answers, is_own);
     const bool any_list_counts = own != answers.end() && !knows_others(*own);
-    return std::any_of(answers.begin(), answers.end(), [&](const sentinel_answer& other) {
+    return std::ranges::any_of(answers, [&](const sentinel_answer& other) {
         return !is_own(other) && !other.service.listed_sentinels.empty() &&
                (any_list_counts || knows_others(other));
     });

@@ -1,6 +1,7 @@
 #include "engine/cluster/trust_rules.hpp"
 
 #include <algorithm>
+#include <format>
 #include <set>
 #include <utility>
 #include <vector>
@@ -12,8 +13,6 @@ namespace {
 constexpr nanos informed_after = 120 * second;
 // After this time without an accepted answer, the user may have replaced the whole cluster.
 constexpr nanos replaced_after = 10 * second;
-
-std::string in_seconds(nanos duration) { return std::to_string(duration / second) + " s"; }
 
 // ---- Rule 1
 
@@ -112,19 +111,18 @@ std::vector<wire::cluster_member> find_required_replicas(const node_answer& answ
 }
 
 std::string describe_missing(std::vector<wire::cluster_member> replicas, std::size_t connected) {
-    const auto down =
-        std::count_if(replicas.begin(), replicas.end(), [](const auto& replica) { return replica.is_down; });
+    const auto down = std::ranges::count_if(replicas, &wire::cluster_member::is_down);
     if (std::cmp_greater_equal(down, replicas.size() - connected))
         std::erase_if(replicas, [](const wire::cluster_member& replica) { return !replica.is_down; });
-    const auto by_id = [](const auto& one, const auto& other) { return one.id < other.id; };
-    std::sort(replicas.begin(), replicas.end(), by_id);  // so that the text stays the same
+    std::ranges::sort(replicas, {}, &wire::cluster_member::id);  // so that the text stays the same
     std::string ids;
     for (const auto& replica : replicas) ids.append(ids.empty() ? "" : ", ").append(replica.id);
     const bool is_one = replicas.size() == 1;
-    return (is_one ? "its replica " + ids + " is missing"
-                   : "its replicas " + ids + " are not all connected") +
-           "; waiting up to " + in_seconds(informed_after) + ". If " + (is_one ? "this" : "such a") +
-           " replica is gone for good, run CLUSTER FORGET with its id on each node";
+    const std::string missing =
+        is_one ? "its replica " + ids + " is missing" : "its replicas " + ids + " are not all connected";
+    return std::format(
+        "{}; waiting up to {} s. If {} replica is gone for good, run CLUSTER FORGET with its id on each node",
+        missing, informed_after / second, is_one ? "this" : "such a");
 }
 
 // ---- Rule 3
@@ -172,10 +170,11 @@ std::string why_outdated(const cluster_view& view, const node_answer& answer, na
     const node_number newer =
         answer.has_epochs() ? find_newer_master(view, answer) : find_omitted_successor(view, answer, now);
     if (newer == no_node) return {};
-    return view.address_of(answer.source) + " names a former master, and does not know of the newer master " +
-           view.address_of(newer) +
-           "; waiting for the newer master or its successor. If it is lost for good, and you continue with "
-           "the former master, restart this process";
+    return std::format(
+        "{} names a former master, and does not know of the newer master {}; waiting for the newer master or "
+        "its successor. If it is lost for good, and you continue with the former master, restart this "
+        "process",
+        view.address_of(answer.source), view.address_of(newer));
 }
 
 bool names_former_master(const cluster_view& view, node_number sender, node_number target) {
@@ -209,19 +208,20 @@ std::string why_unconfirmed(const cluster_view& view, node_number master) {
     if (!known.is_master || !known.unconfirmed) return {};
     const std::string start = view.address_of(master) + " has restarted with a new address, and ";
     if (!known.unconfirmed->reason.empty()) return start + known.unconfirmed->reason;
-    return start +
-           "has not confirmed that it is still the master; waiting for its answer, or for a node that has "
-           "run for " +
-           in_seconds(informed_after);
+    return std::format(
+        "{}has not confirmed that it is still the master; waiting for its answer, or for a node that has run "
+        "for {} s",
+        start, informed_after / second);
 }
 
 std::string why_foreign(const cluster_view& view, const node_answer& answer, nanos now) {
     if (!is_foreign(view, answer, now)) return {};
     const bool is_removed = view.removed.contains(answer.source_id);
-    return view.address_of(answer.source) +
-           (is_removed ? " was removed from the cluster" : " belongs to another cluster") +
-           "; waiting for the known masters. If all of them are gone, the addresses of the URL count after " +
-           in_seconds(replaced_after);
+    return std::format(
+        "{} {}; waiting for the known masters. If all of them are gone, the addresses of the URL count after "
+        "{} s",
+        view.address_of(answer.source),
+        is_removed ? "was removed from the cluster" : "belongs to another cluster", replaced_after / second);
 }
 
 bool is_newer_in_same_cluster(const node_answer& refused, const node_answer& accepted) {

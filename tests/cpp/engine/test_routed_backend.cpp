@@ -148,7 +148,7 @@ TEST_F(cluster_of_two, outage_of_one_node_is_logged_once) {
         if (each.level == log_level::warning) warnings += each.text + "\n";
     }
     EXPECT_NE(warnings.find(address(1)), std::string::npos);
-    EXPECT_EQ(std::count(warnings.begin(), warnings.end(), '\n'), 1) << warnings;
+    EXPECT_EQ(std::ranges::count(warnings, '\n'), 1) << warnings;
 }
 
 TEST_F(cluster_of_two, asked_request_is_sent_once_to_the_importing_node) {
