@@ -37,7 +37,7 @@ x-sale: &sale
 
 services:
   valkey:
-    image: valkey/valkey:8.1-alpine
+    image: valkey/valkey:9.2-alpine
     # These settings keep acknowledged changes after a crash: see docs/reference/guarantees-servers.md.
     # If the server does not start after a power failure, see README.md.
     command:

@@ -26,17 +26,19 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
         with:
           python-version: "3.15"
-      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
-      - run: pip install 'cmake>=4.4'
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
+      # In a container, the script `pip` names the interpreter by a path that exists only on the runner.
+      - run: python -m pip install 'cmake>=4.4'
       # As root, it installs missing system packages.
       - run: bash .ci/run
 
   tests:
     name: tests on Python ${{ matrix.python }}, ${{ matrix.os }}
     runs-on: ${{ matrix.os }}
+    container: ${{ startsWith(matrix.os, 'ubuntu') && 'gcc:16' || '' }}
     timeout-minutes: 45
     strategy:
       fail-fast: false
@@ -50,11 +52,13 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+      # In Debian's containers, setup-python finds only the versions that the runner has, and none is free-threaded.
+      - uses: astral-sh/setup-uv@36300bab3f61b84e19f32b6bd26b7897f3c7e951 # v10.4.2
         with:
           python-version: ${{ matrix.python }}
+      - run: uv venv --managed-python --seed .venv
       # Without constraints.txt, to find the releases of other packages that break something.
-      - run: tools/install-servers redis postgresql && pip install '.[test]' && pytest
+      - run: tools/install-servers redis postgresql && . .venv/bin/activate && pip install '.[test]' && pytest
 
   compose:
     runs-on: ubuntu-24.04

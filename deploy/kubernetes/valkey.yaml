@@ -32,7 +32,7 @@ spec:
       automountServiceAccountToken: false
       containers:
         - name: valkey
-          image: valkey/valkey:8.1-alpine
+          image: valkey/valkey:9.2-alpine
           # If the server does not start after a power failure, see ../README.md.
           args:
             [valkey-server, --appendonly, "yes", --appendfsync, always, --aof-load-truncated, "no",
