@@ -13,7 +13,7 @@ if(pybind11_cmakedir)
 endif()
 set(PYBIND11_FINDPYTHON ON)
 set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF) # otherwise pybind11 spends time on finding the flags for it
-find_package(pybind11 3.0 CONFIG REQUIRED)
+find_package(pybind11 3.1 CONFIG REQUIRED)
 
 file(GLOB bindings CONFIGURE_DEPENDS "${in_src}/bindings/*.cpp")
 if(NOT bindings)
