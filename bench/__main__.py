@@ -19,8 +19,6 @@ Compare two builds, for example before and after a change:
 If other programs use the machine, use --idle-timeout 60: each run then waits up to a minute until it is idle.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import traceback

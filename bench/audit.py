@@ -7,8 +7,6 @@ in the weeks around the rebuild, where the audit looks for repeated requests. Ea
 rebuild is a deposit with its own idempotency key.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

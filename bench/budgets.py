@@ -1,19 +1,14 @@
 """Requests of redislock that charge one or more budgets. Each user has its own."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
 
 import redislock.asyncio
+from bench.job import Job
 from bench.work import AMOUNT, BALANCE
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from bench.job import Job
 
 is_ok = bool  # a result is true if its status is ok
 

@@ -1,7 +1,5 @@
 """A busy machine: other processes compute on the client's core, and the server is a short distance away."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses
@@ -11,16 +9,13 @@ import socket
 import subprocess
 import sys
 import time
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
+from bench.job import Job
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from bench.job import Job
-    from redislock._servers.resp import Stream
+from redislock._servers.resp import Stream
 
 PROCESSES: Final = 2
 DELAY: Final = 0.0002

@@ -1,27 +1,21 @@
 """What a relay costs on a cluster: the latency of payments at a fixed rate, and CPU time while it is idle."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import statistics
 import time
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import redis
 
 import redislock.asyncio
 from bench import machine
+from bench.job import Job, Sample
 from bench.relay import STREAM, start_relay
 from bench.timed import BALANCE, TIMEOUT
 from bench.work import AMOUNT, ConsistencyError, user_name
 from redislock._relay.stream import Stream
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from bench.job import Job, Sample
 
 
 def run_payments(job: Job) -> Sample:

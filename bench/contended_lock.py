@@ -4,18 +4,14 @@ The lock protects a counter in shared memory, which each holder reads before and
 If two processes held the lock at the same time, the counter would be too low.
 """
 
-from __future__ import annotations
-
 import mmap
 import multiprocessing
 import statistics
 import time
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from bench import lock_clients
-
-if TYPE_CHECKING:
-    from bench.job import Job, Sample
+from bench.job import Job, Sample
 
 HOLD_TIME: Final = 0.001
 

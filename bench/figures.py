@@ -1,7 +1,5 @@
 """How all tables show a measurement: with two significant digits."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 ROUNDS: Final = 5

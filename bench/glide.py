@@ -3,21 +3,16 @@
 GLIDE has two ways to run a script. The benchmarks use the faster one, `custom_command`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
 
+from bench.job import Job
 from bench.redis_py import is_ok
 from bench.work import command_maker, user_name, withdraw_command
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
-    from bench.job import Job
-
-    Call = Callable[[], Any]
+type Call = Callable[[], Any]
 
 __all__ = ["blocking", "cooperative", "is_ok"]
 

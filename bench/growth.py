@@ -5,8 +5,6 @@
 Each size has its own server, and the servers take turns. The calls are in `growth_calls.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -15,8 +13,9 @@ import re
 import statistics
 import time
 from collections import defaultdict
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import redis
 
@@ -26,9 +25,6 @@ from bench.figures import ROUNDS, SECONDS, tie, two_digits
 from bench.growth_calls import HOUR, Scene
 from bench.work import BALANCE
 from redislock.testing import TemporaryServer
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 RESULT: Final = Path(__file__).with_suffix(".json")
 PAGE: Final = report.TOP / "docs/reference/benchmarks.md"

@@ -1,27 +1,23 @@
 """The calls that `growth.py` measures. Each is made when it is yielded; the code between is not measured."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+import redis
 from typer.testing import CliRunner
 
 import redislock
 from bench.work import BALANCE
 from redislock._commands import app
 
-if TYPE_CHECKING:
-    import redis
-
 HOUR: Final = 3600
 WAIT: Final = 0.02
-Calls = Iterator[tuple[str, Callable[[], object]]]
+type Calls = Iterator[tuple[str, Callable[[], object]]]
 
 
 @dataclasses.dataclass

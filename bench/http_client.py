@@ -3,23 +3,17 @@
 This client sends prepared requests and hardly reads the responses, so the application limits the rate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import re
 import sys
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from bench.job import Job, Sample
 from bench.loops import run_asyncio
 from bench.work import AMOUNT, PREFIX, user_name
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from bench.job import Job, Sample
 
 EXAMPLES = Path(__file__).parents[1] / "examples"
 

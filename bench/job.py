@@ -1,12 +1,10 @@
 """The job that the runner sends to a client's process, as JSON."""
 
-from __future__ import annotations
-
 import dataclasses
 import urllib.parse
 from typing import Any
 
-Sample = dict[str, float]
+type Sample = dict[str, float]
 """The results of one run, by the names in `figures.FIGURES`. Also `ok`: the successful calls of the whole
 run, including the warm-up, for the comparison with the balances."""
 

@@ -6,14 +6,13 @@ The commands run in this process, so their times do not include the start of Pyt
 that of Redis or PostgreSQL.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import redislock
 from redislock import sql
@@ -21,9 +20,6 @@ from redislock._base.text import align
 from redislock._commands import app
 from redislock.demos.bank._plan import read_plan
 from redislock.testing import TemporaryPostgres, TemporaryServer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 SIZES: Final = (1000, 10_000)
 _ROUNDS: Final = 3

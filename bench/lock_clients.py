@@ -4,17 +4,13 @@ All locks have `acquire` and `release` without arguments (awaitable with asyncio
 ways, the fastest is used.
 """
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
+from bench.job import Job
 
-    from bench.job import Job
-
-    Call = Callable[[], Any]
+type Call = Callable[[], Any]
 
 LEASE: Final = 30
 CONNECTIONS: Final = 64

@@ -1,17 +1,13 @@
 """Run `locust` in one process with `locustfile.py`."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from bench.job import Job, Sample
+from bench.job import Job, Sample
 
 TOP = str(Path(__file__).parents[1])
 SPAWN_TIMEOUT = 30

@@ -4,8 +4,6 @@ Started by `bench.locust_run`. A listener measures once all users are running, a
 file BENCH_RESULT.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -4,24 +4,19 @@ All contestants use these loops. The module of each client provides the call, an
 reply. Rates and CPU time are those of the measured window, which follows the warm-up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Any
 
 from bench import machine
+from bench.job import Job, Sample
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from bench.job import Job, Sample
-
-    Call = Callable[[], Any]
-    IsOk = Callable[[Any], bool]
+type Call = Callable[[], Any]
+type IsOk = Callable[[Any], bool]
 
 CALLS_PER_CHECK = 32  # of the clock
 MAX_WINDOWS = 100  # one is enough, unless no call has ended in it

@@ -3,18 +3,14 @@
 Contains nothing that identifies the machine: no host name, no paths.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.metadata
 import os
 import platform
 import time
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 PACKAGES: Final = (
     "redis",

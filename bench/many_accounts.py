@@ -6,8 +6,6 @@ Each command has its own process, whose start counts. It reaches the server thro
 round trip. The relay copies to SQLite, without this delay. `rebuild --write` restores all accounts.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

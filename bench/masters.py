@@ -6,8 +6,6 @@ The busiest master limits a cluster. So this counts withdrawals with idempotency
 master, which needs no core for each master. There is no network, and there are no replicas.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -30,7 +28,7 @@ CALLERS: Final = 1_000
 ACCOUNTS: Final = {"1,000 accounts": 1_000, "one account": 1}
 BALANCE: Final = 10**12
 
-Rates = dict[str, dict[str, list[int]]]
+type Rates = dict[str, dict[str, list[int]]]
 """One rate for each round, by the title in `ACCOUNTS` and the number of masters."""
 
 

@@ -1,19 +1,14 @@
 """How much memory of the server stored results, accounts and their histories take."""
 
-from __future__ import annotations
-
 import uuid
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable
+from typing import Any, Final
 
 import redis
 
+from bench.job import Job, Sample
 from bench.work import AMOUNT, BALANCE
 from redislock import Client
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from bench.job import Job, Sample
 
 COUNT: Final = 10_000
 HISTORY_LIMIT: Final = 1000

@@ -5,23 +5,19 @@ withdrawal changes a balance and adds a row to the history, in the tables of `re
 redislock, pgbench deletes no old rows of the history.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 import subprocess
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import psycopg
 
+from bench.job import Job, Sample
 from bench.work import AMOUNT, BALANCE, ConsistencyError
 from redislock import sql
 from redislock._servers.postgres import find_postgres
-
-if TYPE_CHECKING:
-    from bench.job import Job, Sample
 
 WITHDRAW: Final = f"""
 WITH changed AS (

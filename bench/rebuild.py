@@ -7,8 +7,6 @@ server with the recommended settings, while a relay runs. Each row is a deposit 
 The command and the relay have their own processes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

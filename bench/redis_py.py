@@ -3,24 +3,19 @@
 Of several ways, the fastest is used: EVALSHA instead of a registered script, and replies as bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
 
 import redis
 import redis.asyncio
 
+from bench.job import Job
 from bench.work import command_maker, user_name, withdraw_command
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
-    from bench.job import Job
-
-    Call = Callable[[], Any]
+type Call = Callable[[], Any]
 
 CONNECTIONS = 64
 POOL_TIMEOUT = 60

@@ -1,19 +1,14 @@
 """The client redislock."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
 
 import redislock
+from bench.job import Job
 from bench.work import AMOUNT, PREFIX, user_name
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
-    from bench.job import Job
 
 TIMEOUT = 60.0
 

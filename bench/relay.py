@@ -1,24 +1,19 @@
 """Withdrawals with a change stream, while `redislock relay` copies it into PostgreSQL."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys
 import time
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 import redis
 
 from bench import machine, timed
+from bench.job import Job, Sample
 from redislock import Client
 from redislock._servers.postgres import isolated_url
 from redislock.testing import TemporaryPostgres
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from bench.job import Job, Sample
 
 STREAM: Final = "redislock:changes"
 

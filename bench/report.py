@@ -13,8 +13,6 @@ A cell shows the median of the rounds. All benchmarks of a table must belong to 
 come from one commit.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re
@@ -22,13 +20,11 @@ import statistics
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from bench.figures import FIGURES, show, two_digits
+from bench.job import Sample
 from bench.rows import GROUPS, OF_STRATEGIES, ROWS
-
-if TYPE_CHECKING:
-    from bench.job import Sample
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")

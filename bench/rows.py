@@ -1,7 +1,5 @@
 """The benchmarks. Each of them is a task, and the clients that perform it."""
 
-from __future__ import annotations
-
 import dataclasses
 import importlib.util
 import math

@@ -4,8 +4,7 @@ In each round, every client of every benchmark of a group runs once: A B C, A B 
 machine's speed affect all of them.
 """
 
-from __future__ import annotations
-
+import argparse
 import contextlib
 import dataclasses
 import datetime as dt
@@ -13,19 +12,15 @@ import json
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from bench import machine, work
 from bench.busy import busy_machine
 from bench.job import Job, Sample
+from bench.rows import Client, Row
 from redislock._servers.group import ServerGroup
 from redislock._servers.postgres import isolated_url
 from redislock.testing import TemporaryCluster, TemporaryPostgres, TemporarySentinel, TemporaryServer
-
-if TYPE_CHECKING:
-    import argparse
-
-    from bench.rows import Client, Row
 
 TOP: Final = Path(__file__).parents[1]
 TIMEOUT: Final = 120.0

@@ -3,26 +3,21 @@
 All of them send 64 requests together and wait for all replies, so the server needs equally many system calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
 import functools
 import itertools
 import time
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import AsyncIterator, Callable
+from typing import Any, Final
 
 import redis
 
 import redislock.asyncio
 from bench import budgets, loops
+from bench.job import Job, Sample
 from bench.work import AMOUNT, BALANCE, HISTORY, PREFIX, ConsistencyError, keys_of, user_name
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from bench.job import Job, Sample
 
 BATCH: Final = 64
 USER: Final = user_name(0)

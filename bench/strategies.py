@@ -1,15 +1,10 @@
 """The strategies on Redis, called by the native load generator."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 from bench import machine
+from bench.job import Job, Sample
 from redislock import load
-
-if TYPE_CHECKING:
-    from bench.job import Job, Sample
 
 
 def run_strategy(job: Job) -> Sample:

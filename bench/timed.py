@@ -1,22 +1,17 @@
 """redislock's asyncio client, with the latency of each call."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random
 import statistics
 import time
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import AsyncIterator, Callable
+from typing import Any, Final
 
+from bench.job import Job, Sample
 from bench.loops import run_asyncio
 from bench.work import AMOUNT, user_name
 from redislock.asyncio import Client
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from bench.job import Job, Sample
 
 BALANCE: Final = 10**9
 TIMEOUT: Final = 60.0

@@ -7,8 +7,6 @@ The exit code is 1 if the median ratio of a strategy's two rates differs from 1 
 README, no process is bound to a core.
 """
 
-from __future__ import annotations
-
 import json
 import operator
 import re

@@ -5,20 +5,16 @@ redislock sends, so that no client gains by omitting a check. This module uses r
 accounts and read balances.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import hashlib
 import itertools
 import re
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from bench.job import Job, Sample
+from bench.job import Job, Sample
 
 SCRIPTS: Final = Path(__file__).parents[1] / "src" / "accounts"
 PREFIX: Final = "redislock"

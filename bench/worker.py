@@ -1,17 +1,11 @@
 """Run one job in a process of its own, and print the sample as one line of JSON."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import os
 import sys
-from typing import TYPE_CHECKING
 
-from bench.job import Job
-
-if TYPE_CHECKING:
-    from bench.job import Sample
+from bench.job import Job, Sample
 
 
 def _run(job: Job) -> Sample:

@@ -4,8 +4,6 @@ Lines that mypy must refuse end with a `type: ignore` comment that names the err
 line, it reports the comment as unused.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 from datetime import datetime, timedelta

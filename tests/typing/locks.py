@@ -1,7 +1,5 @@
 """Calls of locks that mypy --strict must accept, and some that it must refuse. See api.py."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import assert_type
 from uuid import UUID

@@ -1,21 +1,14 @@
 """The operations that change a balance, and how many bytes each of them sends and receives."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterable
+from typing import Any
 
 import pytest
+from shared.network.proxy import Direction, Proxy
 from shared.timing.waiting import in_background
 
-from redislock import Result
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from shared.network.proxy import Direction, Proxy
-
-    from redislock import Client
+from redislock import Client, Result
 
 WITHDRAWALS = ["lua", "lock", "watch"]
 CHANGES = [*WITHDRAWALS, "deposit"]

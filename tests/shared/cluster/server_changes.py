@@ -1,29 +1,23 @@
 """Changes of running clusters: who is the master, when a replica is promoted, and how slots migrate."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import signal
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Self
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Self
 
+import pytest
 import redis
 from shared.network.proxy import Proxy
 from shared.timing.waiting import wait_until
 
 import redislock.asyncio
+from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.group import read_info
 from redislock._servers.redis import HOST, send_command
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    import pytest
-
-    from redislock._servers.cluster import TemporaryCluster
 
 
 def is_master(server: Any) -> bool:

@@ -4,8 +4,6 @@ Each account is used by one caller, a thread or an asyncio task. So after the lo
 must match what its caller was told.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -13,15 +11,13 @@ import itertools
 import secrets
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Self
+from collections.abc import Iterator, Sequence
+from typing import Any, Self
 
 from redis.crc import key_slot
 from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 INITIAL_BALANCE = 10**9
 SLOTS = 16_384

@@ -3,8 +3,6 @@
 The times at which they held it show whether two of them held it at the same time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import itertools

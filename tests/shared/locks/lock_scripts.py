@@ -4,21 +4,16 @@ Tests cannot change the server's clock, so `expire_lease` and `backdate_refresh`
 instead. The scripts' own times are made longer, so that no result depends on how long a test takes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import re
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from unittest import mock
 
+import redis
 from shared.servers.checked_scripts import read_embedded, refusing_numbers
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    import redis
 
 SOURCES = Path(__file__).parents[3] / "src" / "locks" / "scripts"
 LEASE = 60_000  # milliseconds

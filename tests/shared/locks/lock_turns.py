@@ -4,8 +4,6 @@ Each caller appends a line to a common file when it has entered, and one before 
 lines shows who was inside, without clocks and without redislock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import concurrent.futures
@@ -15,16 +13,14 @@ import random
 import sys
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
 from shared.processes import programs
 
 import redislock
 import redislock.asyncio
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 PERMITS = 2
 SHARED = {"permit": PERMITS, "reader": sys.maxsize}  # how many callers in this role may be inside together

@@ -1,18 +1,14 @@
 """Acquire locks through the native core, without the public API."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import weakref
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 from redislock import _core
 from redislock._base.options import make_options
 from redislock._base.waiters import BlockingWaiter
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 _callers = itertools.count(1)
 _all_lockers: weakref.WeakSet[Locker] = weakref.WeakSet()

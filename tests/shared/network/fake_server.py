@@ -4,18 +4,13 @@ It parses requests only to tell commands apart. A test defines the reply to the 
 command, as bytes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
+from typing import Self
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from typing import Self
-
-    Reply = bytes | Iterable[bytes] | None
+type Reply = bytes | Iterable[bytes] | None
 
 HELLO = b"%3\r\n$6\r\nserver\r\n$5\r\nredis\r\n$2\r\nid\r\n:7\r\n$5\r\nproto\r\n:3\r\n"
 

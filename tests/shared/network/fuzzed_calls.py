@@ -4,8 +4,6 @@ Runs in a process of its own, because a wrong reply could crash it. Every call m
 return a result that can be used or raise `redislock.Error`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import faulthandler
@@ -14,19 +12,17 @@ import itertools
 import pickle
 import random
 import time
+from collections.abc import Generator, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from shared.processes.memory_use import peak_memory
 
 import redislock
 import redislock.asyncio
 
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    # Yields what each call returns, and receives its result: with asyncio, calls return awaitables.
-    Steps = Generator[Any, Any]
+# Yields what each call returns, and receives its result: with asyncio, calls return awaitables.
+type Steps = Generator[Any, Any]
 
 TIMEOUT = 0.2
 WAIT = 0.05

@@ -4,21 +4,16 @@ Each command is passed to a real server, and many of its replies are damaged or 
 correct, so that calls with several steps get beyond the first one.
 """
 
-from __future__ import annotations
-
 import collections
 import random
 import socket
 import threading
 import time
 import urllib.parse
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import BinaryIO, Self
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import BinaryIO, Self
-
-    Value = bytes | int | list["Value"] | None
+type Value = bytes | int | list[Value] | None
 
 
 class Encoded(bytes):

@@ -6,8 +6,6 @@ requests or replies, `hold` bytes back and `release` them, `drop` them silently 
 called, so the handshake can succeed first.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses
@@ -17,13 +15,10 @@ import socket
 import struct
 import threading
 import time
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Callable
+from typing import Literal, Self
 
 from shared.suite.matrix import LONG
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Self
 
 Direction = Literal["request", "reply"]
 CloseMode = Literal["fin", "rst"]

@@ -3,18 +3,13 @@
 Some servers, such as Redis 7.2.1, turn the number 100000000 into "1e+8", which is no integer for commands.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+import redis
 from shared.network.proxy import Proxy
 
 from redislock import _core
-
-if TYPE_CHECKING:
-    import redis
 
 SOURCES = Path(__file__).parents[3] / "src"
 SCRIPTS = sorted([*SOURCES.glob("*/scripts/*.lua"), *SOURCES.glob("*/strategies/*.lua")])

@@ -1,7 +1,5 @@
 """Read the tables of a database without redislock."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from typing import Any

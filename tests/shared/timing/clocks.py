@@ -1,18 +1,13 @@
 """Run programs with a clock that tests can set: usually the wall clock. The other clocks are not changed."""
 
-from __future__ import annotations
-
 import mmap
 import shutil
 import struct
 import sys
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 from shared.processes.programs import run_tool
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SOURCE = """
 #define _GNU_SOURCE

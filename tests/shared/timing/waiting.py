@@ -1,15 +1,10 @@
 """Wait for conditions, run calls in the background, and limit the duration of a block."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextlib
 import threading
 import time
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator
 
 
 def wait_until[T](condition: Callable[[], T], seconds: float = 30.0) -> T:
