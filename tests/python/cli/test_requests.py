@@ -102,6 +102,15 @@ def test_refund(cli, application, user):
     assert "broken" in cli("history", "USER").stdout
 
 
+def test_amount_of_a_refund_is_not_taken_for_its_idempotency_key(cli, application, user):
+    """Typer 0.19 made a second argument of the option, and so refunded all 30."""
+    application.withdraw(user, 30, idempotency_key="order-1042")
+    cli("refund", "USER", "order-1042", "2", code=USAGE)
+    assert application.balance(user) == 70
+    cli("refund", "USER", "order-1042", "2", *UNDO, code=OK)
+    assert application.balance(user) == 72
+
+
 @pytest.mark.parametrize(
     ("part", "balance"), [("--idempotency-key undo", 100), ("10 --idempotency-key return-1", 80)]
 )

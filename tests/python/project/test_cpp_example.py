@@ -67,6 +67,12 @@ def test_everything_is_hardened_except_the_users_code(flag):
     assert without == {"withdraw.cpp", "main.cpp"}
 
 
+def test_only_the_users_loops_keep_the_lifetimes_of_cpp23():
+    compiled = json.loads((BUILDS / "bundled/compile_commands.json").read_text())
+    without = {Path(each["file"]) for each in compiled if "-fno-range-for-ext-temps" not in each["command"]}
+    assert {file.name for file in without if file.suffix != ".c"} == {"withdraw.cpp", "main.cpp"}
+
+
 @pytest.mark.parametrize("libraries", ["bundled", "system"])
 def test_cpp_and_python_share_an_account(start_server, libraries):
     url = start_server(port=0).url
