@@ -7,7 +7,7 @@ import pytest
 from shared.processes.command_line import error_message, invoke
 from shared.suite.matrix import choose_seed
 
-from redislock import Client, ConfigurationError, sql
+from redislock import Client, ConfigurationError
 
 SECRET = "s3same"
 # LOGIN and OPTION stand for the password: before the host, and in an option.
@@ -30,7 +30,12 @@ URLS = [
 
 
 def connect(url):
-    return sql.connect(url) if url.startswith(("postgres", "sqlite")) else Client(url)
+    if not url.startswith(("postgres", "sqlite")):
+        return Client(url)
+    pytest.importorskip("sqlalchemy")  # the tests of released wheels do not have it
+    from redislock import sql
+
+    return sql.connect(url)
 
 
 def shown_for(url):
