@@ -73,6 +73,35 @@ def test_task_runs_the_loop_again(url, user):
     assert output == "5\n"
 
 
+@pytest.mark.ci
+def test_client_closes_after_once_although_no_task_is_current(url, user):
+    """Under nest_asyncio, `current_task()` is None. The second result is stored while the client closes."""
+    programs.skip_without("nest_asyncio")  # it is in the dependency group `dev`
+    output = programs.run_python(
+        """
+        import asyncio, sys, warnings, nest_asyncio, redislock.asyncio
+        warnings.simplefilter("ignore", DeprecationWarning)  # it uses the policies of event loops
+        nest_asyncio.apply()
+        url, name = sys.argv[1:]
+        async def work():
+            return asyncio.current_task()
+        async def work_and_close(client, closing):
+            closing.append(asyncio.create_task(client.aclose()))
+            return "stored"
+        async def main():
+            async with redislock.asyncio.Client(url) as client:
+                print((await client.once(name, ttl=60).run(work)).value)
+            client, closing = redislock.asyncio.Client(url), []
+            print((await client.once(f"{name}-2", ttl=60).run(work_and_close, client, closing)).value)
+            await closing[0]
+        asyncio.run(main())
+        """,
+        url,
+        user,
+    )
+    assert output.split() == ["None", "stored"]
+
+
 class Local:
     """An object that the user's code refers to."""
 

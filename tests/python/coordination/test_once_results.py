@@ -1,5 +1,6 @@
 """`once` returns its results with their types, whichever caller ran the function."""
 
+import builtins
 import collections
 import dataclasses
 import datetime as dt
@@ -91,6 +92,21 @@ def test_plain_values_keep_their_types(client, once, value):
     assert found == value
     assert repr(found) == repr(value)  # the same types, also inside
     assert repr(once.peek().value) == repr(value)
+
+
+@pytest.mark.skipif(not hasattr(builtins, "frozendict"), reason="needs Python 3.15")
+def test_frozendict_keeps_its_type_and_its_stored_form(blocking_client, user):
+    frozen = builtins.frozendict
+    value = frozen({"$date": [frozen()], frozen(a=1): (2,)})
+    once = blocking_client.once(user, ttl=60)
+    once.run(lambda: value)
+    assert repr(once.peek().value) == repr(value)
+    as_stored = blocking_client.once(user, ttl=60, codec=SimpleNamespace(dumps=bytes, loads=bytes))
+    assert as_stored.peek().value == (  # later versions must read this
+        b'{"$frozendict":[["$date",[{"$frozendict":[]}]],[{"$frozendict":[["a",1]]},{"$tuple":[2]}]]}'
+    )
+    with pytest.raises(TypeError, match="subclass of frozendict"):
+        blocking_client.once(f"{user}-subclass", ttl=60).run(subclass_of, frozen)
 
 
 def test_nan(client, once):
