@@ -483,7 +483,7 @@ OPEN_GENERATOR = """
     next(unfinished)
     if last_step == "close": client.close()
     if last_step == "lose": client.unlock(name)
-    if last_step == "annotate": typing.Optional[type("Report", (), {"rows": rows})]
+    if last_step == "annotate": typing.List[type("Report", (), {"rows": rows})]  # `typing` caches this
 """
 
 
