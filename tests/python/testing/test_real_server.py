@@ -363,3 +363,40 @@ def test_other_threads_may_create_clients(run_suite, own_server):
             pass
     """
     run_suite(suite, REDISLOCK_URL=own_server.url).assert_outcomes(passed=10)
+
+
+# --- child processes
+
+POOLS = """
+import multiprocessing
+from concurrent.futures import ProcessPoolExecutor
+import redislock
+
+def withdraw():
+    return redislock.withdraw("alice", 3).balance
+
+def test_that_starts_the_fork_server():
+    multiprocessing.set_start_method("forkserver")  # the default on Linux
+    with ProcessPoolExecutor(1) as pool:
+        assert pool.submit(abs, -1).result() == 1
+
+def test_withdrawal_in_a_pool(redislock_client):
+    redislock_client.init("alice", 10)
+    with ProcessPoolExecutor(1) as pool:
+        assert pool.submit(withdraw).result() == 7
+
+def test_start_method_is_restored():
+    assert multiprocessing.get_start_method() == "forkserver"
+
+def test_that_chooses_a_start_method(redislock_client):
+    assert multiprocessing.get_start_method() == "spawn"
+    multiprocessing.set_start_method("fork", force=True)
+
+def test_chosen_start_method_stays(redislock_client):
+    assert multiprocessing.get_start_method() == "fork"
+"""
+
+
+@pytest.mark.ci
+def test_process_pools_use_the_server_of_the_fixture(run_beside):
+    run_beside(POOLS).assert_outcomes(passed=5)
