@@ -207,3 +207,25 @@ def test_arguments_of_the_locustfile_are_not_ours(run_task, server, user):
     """
     run = run_task(WITHDRAW, more=more)
     assert balance_of(server, "ann", prefix=user) == START - 3 * run.ok("withdraw_lua")
+
+
+def test_error_for_an_http_host_names_the_cure_for_an_http_user_beside(run_task):
+    more = HTTP_USER.replace("HttpUser", "FastHttpUser")
+    run = run_task(WITHDRAW, "--host", "http://127.0.0.1:1", more=more, code=2)
+    assert re.search("FastHttpUser.*`host` in that class.*omit --host", run.message())
+
+
+ANNOTATED_ACCOUNTS = """
+from typing import TYPE_CHECKING
+if TYPE_CHECKING:
+    from locust.env import Environment
+
+def accounts(cls, environment: Environment) -> dict[str, int]:
+    return {"ann": 1000}
+
+Buyer.accounts = classmethod(accounts)
+"""
+
+
+def test_accounts_may_name_a_type_that_only_type_checkers_import(run_task):
+    assert run_task(WITHDRAW, more=ANNOTATED_ACCOUNTS).check == "passed"
