@@ -51,7 +51,7 @@ result<done> set_db(options& settings, std::string_view /*name*/, std::string_vi
     auto set = set_integer(settings.db, text, 0, 1'000'000,
                            "db must be an integer from 0 to 1000000, e.g. /0 at the end of the URL");
     if (set && settings.db != 0 && settings.deployment == deployment::cluster)
-        return configuration_error("db must be 0, because a cluster has only this database");
+        return configuration_error("db must be 0, because redislock uses no other database of a cluster");
     return set;
 }
 

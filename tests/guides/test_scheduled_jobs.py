@@ -1,6 +1,7 @@
 """docs/how-to/locks.md, "Scheduled jobs": each job runs once, on one of three machines."""
 
 import signal
+import sys
 from multiprocessing.connection import wait
 
 import pytest
@@ -36,6 +37,19 @@ def test_report_is_sent_once_a_day(code, start_python):
     late = start_python(code("report.py"))
     assert late.communicate(timeout=30)[0] == ""
     assert {each.returncode for each in [*programs, late]} == {0}
+
+
+@pytest.fixture
+def project(tmp_path):
+    return tmp_path
+
+
+def test_job_can_use_a_process_pool(code, start_in_project, project):
+    in_pool = "\n    from concurrent.futures import ProcessPoolExecutor"
+    in_pool += "\n    with ProcessPoolExecutor(1) as pool: print(pool.submit(abs, -7).result())"
+    (project / "report.py").write_text(code("report.py").replace("  # here: your job", in_pool))
+    assert start_in_project(sys.executable, "report.py").wait(30) == 0
+    assert (project / "output.txt").read_text().splitlines()[1:] == ["7"]
 
 
 def test_another_machine_starts_the_job_again_if_the_first_one_dies(code, start_python):
