@@ -46,8 +46,8 @@ std::optional<request> find_stored_request(const wire::reply& reply, const setti
 }
 
 bool contains(const std::vector<budget>& budgets, const std::string& identity) {
-    return std::any_of(budgets.begin(), budgets.end(),
-                       [&](const budget& candidate) { return identity_of(candidate) == identity; });
+    return std::ranges::any_of(budgets,
+                               [&](const budget& candidate) { return identity_of(candidate) == identity; });
 }
 
 // If the caller gives up before it has the reply, cancels what may be reserved.

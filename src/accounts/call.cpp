@@ -18,7 +18,7 @@ bool has_entries(const request& request) {
     const auto has_account = [](const budget& named_budget) {
         return named_budget.is_tuple || !named_budget.sources.back().keys.is_quota();
     };
-    return std::any_of(request.budgets.begin(), request.budgets.end(), has_account);
+    return std::ranges::any_of(request.budgets, has_account);
 }
 
 const account_keys& first_account(const request& request) {

@@ -101,11 +101,11 @@ result<done> prepare_add(settings& settings, const change& change) {
 result<done> check_move(const request& request, bool is_exchange) {
     const auto pays = [](const budget& moved_budget) { return moved_budget.amount.value_or(0) < 0; };
     const auto receives = [](const budget& moved_budget) { return moved_budget.amount.value_or(0) > 0; };
-    if (std::none_of(request.budgets.begin(), request.budgets.end(), pays))
+    if (std::ranges::none_of(request.budgets, pays))
         return invalid(
             "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, "
             "so check that the payer is not also a receiver; to add money, use deposit");
-    if (is_exchange || std::none_of(request.budgets.begin(), request.budgets.end(), receives)) return done{};
+    if (is_exchange || std::ranges::none_of(request.budgets, receives)) return done{};
     const amount sum = sum_of_money(request);
     if (sum == 0) return done{};
     return invalid(
@@ -119,8 +119,7 @@ result<done> check_confirm(const request& request, const charges& charges) {
     const auto is_stock = [](const budget& reserved_budget) {
         return reserved_budget.sources.back().keys.is_stock();
     };
-    if (charges.floor && std::any_of(request.budgets.begin(), request.budgets.end(), is_stock))
-        return invalid(no_floor_for_orders);
+    if (charges.floor && std::ranges::any_of(request.budgets, is_stock)) return invalid(no_floor_for_orders);
     const bool is_dict = request.budgets.front().amount.has_value();  // then it names all budgets
     return is_dict ? check_names(request.budgets, charges) : done{};
 }

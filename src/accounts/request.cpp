@@ -1,7 +1,7 @@
 #include "accounts/request.hpp"
 
 #include <algorithm>
-#include <numeric>
+#include <ranges>
 #include <set>
 #include <utility>
 
@@ -115,13 +115,12 @@ result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
     if (count > max_accounts) return {errc::invalid_argument, "name at most 100 accounts, stocks and quotas"};
     if (const std::string twice = find_repetition(budgets); !twice.empty())
         return {errc::invalid_argument, twice + " is named twice; name each account, stock and quota once"};
-    std::vector<std::size_t> order(budgets.size());
-    std::iota(order.begin(), order.end(), std::size_t{0});
+    auto order = std::ranges::to<std::vector>(std::views::iota(0UZ, budgets.size()));
     if (budgets.size() == 1) return order;
     std::vector<std::string> names;
     names.reserve(budgets.size());
     for (const auto& named_budget : budgets) names.push_back(identity_of(named_budget));
-    std::sort(order.begin(), order.end(), [&](std::size_t a, std::size_t b) { return names[a] < names[b]; });
+    std::ranges::sort(order, [&](std::size_t a, std::size_t b) { return names[a] < names[b]; });
     std::vector<budget> sorted;
     sorted.reserve(budgets.size());
     for (const auto position : order) sorted.push_back(std::move(budgets[position]));

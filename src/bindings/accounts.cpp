@@ -17,7 +17,7 @@ using accounts::change;
 
 // Python's str cannot contain bytes that are not UTF-8: replaces them by escape sequences, like `decode`.
 void make_valid(std::string& text) {
-    const bool ascii = std::all_of(text.begin(), text.end(), [](char byte) { return (byte & 0x80) == 0; });
+    const bool ascii = std::ranges::all_of(text, [](char byte) { return (byte & 0x80) == 0; });
     if (!ascii) text = decode(text);
 }
 

@@ -47,7 +47,7 @@ void statistics::add(std::size_t operation, std::size_t outcome) {
 
 void statistics::clear() noexcept {
     for (auto& operation_counters : calls_) {
-        if (auto* found = operation_counters.load()) std::fill(found->begin(), found->end(), 0);
+        if (auto* found = operation_counters.load()) std::ranges::fill(*found, 0);
     }
     retries_ = 0;
     lock_waits.clear();

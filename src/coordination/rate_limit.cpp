@@ -17,7 +17,7 @@ constexpr nanos give_back_timeout = 30 * second;
 // Reads the reply of rate_limit.lua, whose numbers are never negative.
 result<rate_result> decode_rate(const wire::reply& reply, std::int64_t max_wait_us) {
     const auto& items = reply.items;
-    const bool valid = std::all_of(items.begin(), items.end(), [](const wire::reply& item) {
+    const bool valid = std::ranges::all_of(items, [](const wire::reply& item) {
         return item.type == wire::reply::kind::integer && item.integer >= 0;
     });
     if (items.size() != 8 || !valid || items[4].integer > max_wait_us) return wire::unexpected_reply(reply);

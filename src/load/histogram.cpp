@@ -39,7 +39,7 @@ void histogram::merge(const histogram& other) noexcept {
 }
 
 void histogram::clear() noexcept {
-    std::fill(counts_.begin(), counts_.end(), 0);
+    std::ranges::fill(counts_, 0);
     count_ = 0;
     min_ = never;
     max_ = 0;

@@ -314,8 +314,9 @@ engine::task<result<done>> acquisition::warn() {
     ctx_.restart_timeout(never);  // after a timeout, the caller continues to wait
     if (!found) co_return done{};
     for (const auto& lock : *found) {  // meanwhile, this caller may have got the lock
-        if (std::any_of(lock.holders.begin(), lock.holders.end(),
-                        [&](const holder_info& listed_holder) { return listed_holder.token == token_; }))
+        if (std::ranges::any_of(lock.holders, [&](const holder_info& listed_holder) {
+                return listed_holder.token == token_;
+            }))
             co_return done{};
     }
     std::string text = "waiting for " + std::to_string(ctx_.elapsed() / second) + " s for ";

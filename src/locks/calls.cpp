@@ -25,7 +25,7 @@ std::string_view describe(char kind) {
 // A pattern for an ACL that matches this text. It contains no spaces.
 std::string pattern_of(std::string text) {
     const auto is_special = [](unsigned char c) { return c <= ' ' || c == '*' || c == '[' || c == '\\'; };
-    std::replace_if(text.begin(), text.end(), is_special, '?');
+    std::ranges::replace_if(text, is_special, '?');
     return text;
 }
 

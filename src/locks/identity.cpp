@@ -64,7 +64,7 @@ void reset_in_child() {
 std::string process_name() { return get_identity().process; }
 
 std::string wake_channel(std::string start) {
-    std::replace_if(start.begin(), start.end(), [](unsigned char c) { return c <= ' '; }, '_');
+    std::ranges::replace_if(start, [](unsigned char c) { return c <= ' '; }, '_');
     return start + "redislock:wake:" + get_identity().nonce;
 }
 
@@ -86,7 +86,7 @@ std::string make_token(std::string_view caller, std::string_view client_name) {
 std::string owner_of(std::string_view token) {
     std::string_view owner = take_until('/', token);
     const auto random = take_until('/', token);  // the rest is the client's name
-    const bool has_all_parts = std::count(owner.begin(), owner.end(), ':') == 3;
+    const bool has_all_parts = std::ranges::count(owner, ':') == 3;
     const auto host = take_until(':', owner);
     const auto pid = parse_integer(take_until(':', owner));
     const bool is_random =

@@ -15,8 +15,8 @@ struct service_list {
 
     std::shared_ptr<lock_service> find(const server_key& server) {
         std::erase_if(services, [](const auto& entry) { return entry.second.expired(); });
-        const auto found = std::find_if(services.begin(), services.end(),
-                                        [&](const auto& entry) { return entry.first == server; });
+        const auto found =
+            std::ranges::find_if(services, [&](const auto& entry) { return entry.first == server; });
         return found == services.end() ? nullptr : found->second.lock();
     }
 };

@@ -26,9 +26,9 @@ result<target> target::make(const std::vector<std::string>& names, locks::kind k
     made.kind = kind;
     made.limit = limit;
     auto sorted = names;  // the same order for all callers, also in messages
-    std::sort(sorted.begin(), sorted.end());
+    std::ranges::sort(sorted);
     if (sorted.empty()) return {errc::invalid_argument, "names must contain at least one name"};
-    if (std::adjacent_find(sorted.begin(), sorted.end()) != sorted.end()) {
+    if (std::ranges::adjacent_find(sorted) != sorted.end()) {
         return {errc::invalid_argument, "names must not contain a name twice"};
     }
     if (sorted.size() > 1 && kind != kind::mutex) {

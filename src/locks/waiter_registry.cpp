@@ -66,13 +66,10 @@ void waiter_registry::notify(std::uint64_t number, std::string message) {
 void waiter_registry::ask_again(const std::string* lock) {
     std::vector<const waiter*> found;
     for (const auto& [number, candidate] : waiters_) {
-        if (lock == nullptr ||
-            std::find(candidate.locks.begin(), candidate.locks.end(), *lock) != candidate.locks.end())
-            found.push_back(&candidate);
+        if (lock == nullptr || std::ranges::contains(candidate.locks, *lock)) found.push_back(&candidate);
     }
     // So that they repeat their requests in the order in which they came.
-    std::sort(found.begin(), found.end(),
-              [](const waiter* a, const waiter* b) { return a->position < b->position; });
+    std::ranges::sort(found, {}, &waiter::position);
     for (const auto* found_waiter : found) found_waiter->queue->post("again");
 }
 

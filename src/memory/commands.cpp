@@ -62,8 +62,7 @@ constexpr std::array<command, 48> command_table{{
     {"ZREMRANGEBYSCORE", 4, run_zremrangebyscore},
     {"ZSCORE", 3, with_value<sorted_set, run_zscore>},
 }};
-static_assert(std::is_sorted(command_table.begin(), command_table.end(),
-                             [](const command& a, const command& b) { return a.name < b.name; }));
+static_assert(std::ranges::is_sorted(command_table, {}, &command::name));
 
 constexpr std::size_t max_name_length = 16;
 
@@ -96,17 +95,14 @@ wire::reply run_or_queue(call& call, std::string_view raw) {
 const command* find_command(std::string_view name) noexcept {
     if (name.size() > max_name_length) return nullptr;
     std::array<char, max_name_length> text{};
-    std::transform(name.begin(), name.end(), text.begin(), to_upper);
+    std::ranges::transform(name, text.begin(), to_upper);
     const std::string_view upper(text.data(), name.size());
-    const auto* found =
-        std::lower_bound(command_table.begin(), command_table.end(), upper,
-                         [](const command& command, std::string_view key) { return command.name < key; });
+    const auto* found = std::ranges::lower_bound(command_table, upper, {}, &command::name);
     return found != command_table.end() && found->name == upper ? found : nullptr;
 }
 
 bool is_keyword(std::string_view argument, std::string_view keyword) noexcept {
-    return std::equal(argument.begin(), argument.end(), keyword.begin(), keyword.end(),
-                      [](char a, char b) { return to_upper(a) == b; });
+    return std::ranges::equal(argument, keyword, {}, to_upper);
 }
 
 std::string to_lower(std::string_view text) {

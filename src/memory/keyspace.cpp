@@ -61,7 +61,7 @@ void keyspace::touch_watched(std::string_view key) {
 void keyspace::watch(std::string_view key, watcher& watcher) {
     find(key);  // deletes an expired key now, because that must not count as a change later
     auto& watchers = watchers_.try_emplace(std::string(key)).first->second;
-    if (std::find(watchers.begin(), watchers.end(), &watcher) != watchers.end()) return;
+    if (std::ranges::contains(watchers, &watcher)) return;
     watchers.push_back(&watcher);
     watcher.watched.emplace_back(key);
 }

@@ -45,9 +45,8 @@ void memory_channel::run(locked_server& server, engine::pending_request& request
     request.delivery.sent_on = 1;  // any id: this channel never loses its session
     server.execute(session_, request.batch.commands.bytes(), request.replies);
     if (request.batch.fallback == nullptr) return;
-    const bool unknown_script =
-        std::any_of(request.replies.begin(), request.replies.end(),
-                    [](const wire::reply& reply) { return reply.failed_with("NOSCRIPT"); });
+    const bool unknown_script = std::ranges::any_of(
+        request.replies, [](const wire::reply& reply) { return reply.failed_with("NOSCRIPT"); });
     if (!unknown_script) return;
     loop_.log(engine::log_level::debug, "the server did not know script '" +
                                             std::string(request.batch.fallback->name) +

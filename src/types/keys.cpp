@@ -190,7 +190,7 @@ result<key_scheme> key_scheme::make(std::string_view prefix, std::string_view ba
 bool key_scheme::key_template::overlaps(const key_template& other) const {
     if (empty() || other.empty()) return false;
     // Names contain no braces, so a key has as many as its template.
-    const auto braces = [](const std::string& text) { return std::count(text.begin(), text.end(), '{'); };
+    const auto braces = [](const std::string& text) { return std::ranges::count(text, '{'); };
     if (braces(before_ + after_) != braces(other.before_ + other.after_)) return false;
     const bool same_start = before_.starts_with(other.before_) || other.before_.starts_with(before_);
     const bool same_end = after_.ends_with(other.after_) || other.after_.ends_with(after_);

@@ -116,7 +116,7 @@ std::optional<std::string> parse_node_id(const reply& reply) {
 bool repeats_password(std::string_view text, std::string_view password) {
     constexpr std::size_t long_enough = 8;
     std::string start(password.substr(0, long_enough));
-    std::replace_if(start.begin(), start.end(), [](char c) { return c == '\r' || c == '\n'; }, ' ');
+    std::ranges::replace_if(start, [](char c) { return c == '\r' || c == '\n'; }, ' ');
     if (start.empty()) return false;
     const auto is_in_word = [&](std::size_t at) {
         return at < text.size() && std::isalnum(static_cast<unsigned char>(text[at])) != 0;

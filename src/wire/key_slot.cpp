@@ -35,7 +35,7 @@ void visit_keys(const commands& commands, Visitor visit) {
             if (!read()) return;
             std::from_chars(argument.data(), argument.data() + argument.size(), keys);
         } else if (arguments_left > 0) {
-            keys = std::find(without_key.begin(), without_key.end(), argument) == without_key.end() ? 1 : 0;
+            keys = std::ranges::contains(without_key, argument) ? 0 : 1;
         }
         for (; keys > 0; --keys) {
             if (!read() || !visit(argument)) return;

@@ -265,8 +265,7 @@ constexpr auto known_options = std::to_array<known_option>({
 // Does not repeat the name, which may be a part of a password.
 error unknown_option_error(std::string_view name) {
     std::array<std::string_view, known_options.size()> names;
-    std::transform(known_options.begin(), known_options.end(), names.begin(),
-                   [](const known_option& option) { return option.name; });
+    std::ranges::transform(known_options, names.begin(), &known_option::name);
     if (const auto similar = find_similar_name(name, names); !similar.empty())
         return configuration_error("the URL has an unknown option; did you mean " + std::string(similar) +
                                    "=...?");

@@ -1,7 +1,7 @@
 #include "wire/similar_name.hpp"
 
 #include <algorithm>
-#include <numeric>
+#include <ranges>
 #include <string>
 #include <utility>
 #include <vector>
@@ -23,8 +23,7 @@ std::string first_word(std::string_view text) {
 
 // The Levenshtein distance: how many characters must be inserted, removed or replaced.
 std::size_t edit_distance(std::string_view from, std::string_view to) {
-    std::vector<std::size_t> row(to.size() + 1);
-    std::iota(row.begin(), row.end(), std::size_t{0});
+    auto row = std::ranges::to<std::vector>(std::views::iota(0UZ, to.size() + 1));
     for (const char c : from) {
         std::size_t diagonal = row[0]++;
         for (std::size_t i = 1; i < row.size(); ++i) {

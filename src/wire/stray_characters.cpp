@@ -31,7 +31,7 @@ constexpr auto invisible_characters = std::to_array<character_range>(
      {0xE0020, 0xE007F}});
 
 bool is_among(std::span<const character_range> ranges, char32_t character) noexcept {
-    return std::any_of(ranges.begin(), ranges.end(), [character](const character_range& range) {
+    return std::ranges::any_of(ranges, [character](const character_range& range) {
         return range.first <= character && character <= range.last;
     });
 }
@@ -54,7 +54,7 @@ std::string to_unicode_notation(char32_t character) {
     constexpr std::string_view digits = "0123456789ABCDEF";
     std::string number;
     for (; character != 0 || number.size() < 4; character >>= 4U) number += digits[character & 15U];
-    std::reverse(number.begin(), number.end());
+    std::ranges::reverse(number);
     return "U+" + number;
 }
 
@@ -67,8 +67,8 @@ std::optional<std::string> describe_end(const std::string& verb, char32_t charac
 }  // namespace
 
 bool has_ascii_control_character(std::string_view text) noexcept {
-    return std::any_of(text.begin(), text.end(),
-                       [](unsigned char byte) { return byte < 0x80 && is_among(control_characters, byte); });
+    return std::ranges::any_of(
+        text, [](unsigned char byte) { return byte < 0x80 && is_among(control_characters, byte); });
 }
 
 std::optional<std::string> find_stray_character(std::string_view text) {

@@ -203,8 +203,7 @@ file_versions find_versions(const tls_options& tls) {
 // A file that is only missing is no reason to load the others again. A fork is, because another thread of the
 // parent may have held a lock inside the SSL_CTX.
 bool is_up_to_date(const loaded_certificates& loaded, const file_versions& present) {
-    return loaded.process == getpid() &&
-           std::includes(loaded.files.begin(), loaded.files.end(), present.begin(), present.end());
+    return loaded.process == getpid() && std::ranges::includes(loaded.files, present);
 }
 
 // Protects the pointers of all `tls_context` objects. A fork waits for it, so the child finds it unlocked.

@@ -110,8 +110,7 @@ result<done> apply_parameter(url_options& settings, std::string_view name, std::
             "an option in the URL has a '%' that is not followed by two hexadecimal digits; write '%' as "
             "%25");
     }
-    if (std::find(ignored_parameters.begin(), ignored_parameters.end(), name) != ignored_parameters.end())
-        return done{};
+    if (std::ranges::contains(ignored_parameters, name)) return done{};
     const auto equivalent = find_equivalent(name);
     auto set = set_option(settings, equivalent.empty() ? name : equivalent, *value);
     if (!set && !equivalent.empty())
@@ -368,21 +367,21 @@ std::string_view url_start(const options& server) noexcept {
     const auto matches = [&server](const url_prefix& prefix) {
         return prefix.scheme == server.scheme && prefix.deployment == server.deployment;
     };
-    return std::find_if(prefixes.begin(), prefixes.end(), matches)->text;
+    return std::ranges::find_if(prefixes, matches)->text;
 }
 
 bool has_option(std::string_view url, std::string_view name) {
     take_until('?', url);
     const auto parameters = split_query(url);
-    return std::any_of(parameters.begin(), parameters.end(),
-                       [name](const query_parameter& parameter) { return parameter.name == name; });
+    return std::ranges::any_of(parameters,
+                               [name](const query_parameter& parameter) { return parameter.name == name; });
 }
 
 std::string without_options(std::string_view url, const std::vector<std::string>& names) {
     std::string edited(take_until('?', url));
     char separator = '?';
     for (const auto& parameter : split_query(url)) {
-        if (std::find(names.begin(), names.end(), parameter.name) != names.end()) continue;
+        if (std::ranges::contains(names, parameter.name)) continue;
         edited.append(1, separator).append(parameter.text);
         separator = '&';
     }

@@ -120,8 +120,8 @@ bool is_allowed_now(const database_address& database) { return has_permissions(d
 // The URL of a temporary cluster stays allowed if a test stops some of its nodes.
 bool may_change(const wire::options& client) {
     const auto databases = databases_of(client);
-    return databases.empty() || (std::all_of(databases.begin(), databases.end(), is_or_was_allowed) &&
-                                 std::any_of(databases.begin(), databases.end(), is_allowed_now));
+    return databases.empty() || (std::ranges::all_of(databases, is_or_was_allowed) &&
+                                 std::ranges::any_of(databases, is_allowed_now));
 }
 
 }  // namespace
@@ -155,7 +155,7 @@ std::vector<database_address> allowed_databases() {
 
 bool was_allowed(const wire::options& client) {
     const auto databases = databases_of(client);
-    return std::all_of(databases.begin(), databases.end(), is_or_was_allowed);
+    return std::ranges::all_of(databases, is_or_was_allowed);
 }
 
 void protect_other_servers(const std::optional<std::string>& advice) {

@@ -190,9 +190,7 @@ void connection::flush() {
 }
 
 void connection::probe_if_idle() {
-    const auto is_idle = [this] {
-        return ready() && std::all_of(in_flight_.begin(), in_flight_.end(), is_unattended);
-    };
+    const auto is_idle = [this] { return ready() && std::ranges::all_of(in_flight_, is_unattended); };
     if (!is_idle() || loop_.now() - last_reply_at_ <= idle_before_probe) return;
     // Read the replies to unattended requests first, because the end of the connection comes behind them.
     while (!empty() && read_arrived()) {
@@ -310,7 +308,7 @@ void connection::distrust() {
 // they were repeated. So such a repeated request does not count here, and is sent again on the next
 // connection.
 bool connection::has_waiters() const noexcept {
-    return std::any_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& request) {
+    return std::ranges::any_of(in_flight_, [](const request_ptr& request) {
         const bool could_wait_forever = request->delivery.in_doubt && request->options.deadline == never;
         return request->listener != nullptr && !could_wait_forever;
     });
@@ -325,13 +323,13 @@ nanos connection::abandoned_change_sent_at() const noexcept {
 
 bool connection::is_abandoned(bool delays_others) const noexcept {
     const nanos sent_at = abandoned_change_sent_at();
-    if (sent_at == never || std::any_of(in_flight_.begin(), in_flight_.end(), has_caller)) return false;
+    if (sent_at == never || std::ranges::any_of(in_flight_, has_caller)) return false;
     const bool is_overdue = retired_ || loop_.now() - sent_at >= min_silence_before_check;
     const bool is_catching_up = loop_.now() - last_reply_at_ < max_catch_up_pause;
     if (!is_overdue || is_catching_up) return false;
     // Closing resets the connection, and then a stalled server runs only some of the waiting requests. The
     // server could miss a confirmation, or grant a lock and miss its release.
-    return delays_others || std::none_of(in_flight_.begin(), in_flight_.end(), should_arrive);
+    return delays_others || std::ranges::none_of(in_flight_, should_arrive);
 }
 
 void connection::close_if_abandoned(bool delays_others) {
@@ -380,9 +378,8 @@ void connection::fail(const error& reason) {
 void connection::remember_lost_client() {
     if (has_ended_on_server_) return;
     auto& lost_clients = endpoint_.lost;
-    const bool only_reads = std::all_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& request) {
-        return request->batch.policy == resend::read;
-    });
+    const bool only_reads = std::ranges::all_of(
+        in_flight_, [](const request_ptr& request) { return request->batch.policy == resend::read; });
     if (!only_reads) transport_->discard_on_close();
     if (client_id_ != 0 && !only_reads) {
         lost_clients.push_back({client_id_, client_address_});

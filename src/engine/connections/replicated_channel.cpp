@@ -63,8 +63,7 @@ void replicated_channel::on_complete(pending_request& request) {
         on_confirmed(*std::exchange(wait_, {}));
         return;
     }
-    const auto failed = [](const wire::reply& reply) { return reply.is_failure(); };
-    if (request.failure || std::any_of(request.replies.begin(), request.replies.end(), failed)) {
+    if (request.failure || std::ranges::any_of(request.replies, &wire::reply::is_failure)) {
         request.finish();
         return;
     }
@@ -138,8 +137,8 @@ void replicated_channel::abandon(pending_request& request, bool timed_out) {
 }
 
 std::string replicated_channel::condition(const pending_request& request) const {
-    const bool answered = std::any_of(answered_.begin(), answered_.end(),
-                                      [&](const auto& answer) { return answer.request.get() == &request; });
+    const bool answered =
+        std::ranges::any_of(answered_, [&](const auto& answer) { return answer.request.get() == &request; });
     if (answered) return "waiting for the replicas of " + endpoint_.settings.redacted();
     return connection_.condition(request);
 }

@@ -67,8 +67,7 @@ bool server_subscription::on_push(connection& /*connection*/, const wire::reply&
 // ["pong", ""].
 void server_subscription::handle_push(const wire::reply& reply) {
     const auto& items = reply.items;
-    if (items.size() != 3 || std::find(channels_.begin(), channels_.end(), items[1].text) == channels_.end())
-        return;
+    if (items.size() != 3 || !std::ranges::contains(channels_, items[1].text)) return;
     const std::string& kind = items[0].text;
     if (kind == "message" && items[2].is_text()) subscriber_.on_message(items[2].text);
     else if (kind == "subscribe") handle_subscribed();

@@ -65,7 +65,7 @@ void shared_channel::send_copy_after(const pending_request& request, const pendi
         return earlier.delivery.in_flight && candidate && candidate->id() == earlier.delivery.sent_on &&
                candidate->ready();
     };
-    const auto old_connection = std::find_if(retired_.begin(), retired_.end(), is_carrier);
+    const auto old_connection = std::ranges::find_if(retired_, is_carrier);
     connection* carrier = nullptr;
     if (old_connection != retired_.end()) carrier = old_connection->get();
     else if (is_carrier(connection_)) carrier = connection_.get();
@@ -151,7 +151,7 @@ void shared_channel::send_unknown_scripts() {
     for (const auto& request : resend_queue_) {
         const script* script = request->batch.fallback;
         if (!request->delivery.unknown_script || script == nullptr) continue;
-        if (std::find(sent.begin(), sent.end(), script) != sent.end()) continue;
+        if (std::ranges::contains(sent, script)) continue;
         loop_.log(log_level::debug,
                   "the server did not know script '" + std::string(script->name) + "': sending its source");
         sent.push_back(script);
@@ -221,8 +221,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         request->routing.asking = false;
     }
     const auto& replies = request->replies;
-    const bool failed = std::any_of(replies.begin(), replies.end(),
-                                    [](const wire::reply& reply) { return reply.is_failure(); });
+    const bool failed = std::ranges::any_of(replies, &wire::reply::is_failure);
     if (failed && handle_failures(connection, request)) return;
     if (request->is_unfinished() && !request->delivery.abandoned) {
         repeat(std::move(request));
@@ -268,8 +267,8 @@ bool shared_channel::handle_failures(connection& connection, request_ptr& reques
         else look_for_master(connection, *refusal);
     }
     const auto failed_with = [&](std::string_view code) {
-        return std::any_of(replies.begin(), replies.end(),
-                           [&](const wire::reply& reply) { return reply.failed_with(code); });
+        return std::ranges::any_of(replies,
+                                   [&](const wire::reply& reply) { return reply.failed_with(code); });
     };
     if (failed_with("NOSCRIPT") && request->batch.fallback != nullptr && !request->delivery.abandoned) {
         request->replies.clear();
@@ -325,9 +324,8 @@ void shared_channel::replace(connection& connection) {
 
 std::unique_ptr<connection> shared_channel::remove(connection& connection) {
     if (&connection == connection_.get()) return std::move(connection_);
-    const auto found = std::find_if(retired_.begin(), retired_.end(), [&](const auto& retired_connection) {
-        return retired_connection.get() == &connection;
-    });
+    const auto found = std::ranges::find_if(
+        retired_, [&](const auto& retired_connection) { return retired_connection.get() == &connection; });
     auto removed = std::move(*found);
     retired_.erase(found);
     return removed;

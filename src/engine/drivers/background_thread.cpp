@@ -154,8 +154,8 @@ void background_thread::delete_ended() {
 nanos background_thread::time_left() {
     const std::scoped_lock lock(mutex_);
     if (stop_at_ == never) return never;
-    const bool urgent = std::any_of(running_.begin(), running_.end(),
-                                    [](const auto& running_work) { return running_work->work->is_urgent(); });
+    const bool urgent = std::ranges::any_of(
+        running_, [](const auto& running_work) { return running_work->work->is_urgent(); });
     return urgent || !new_.empty() ? std::max<nanos>(stop_at_ - monotonic_now(), 0) : 0;
 }
 

@@ -31,7 +31,7 @@ void loop::mark_dirty(flushable& target) {
 
 void loop::forget(flushable& target) noexcept {
     // Leaves a null entry, because a flush may be iterating over the list.
-    if (target.dirty) std::replace(dirty_.begin(), dirty_.end(), &target, static_cast<flushable*>(nullptr));
+    if (target.dirty) std::ranges::replace(dirty_, &target, static_cast<flushable*>(nullptr));
 }
 
 void loop::log(log_level level, std::string text) {

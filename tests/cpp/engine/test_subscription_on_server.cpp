@@ -145,8 +145,8 @@ protected:
     }
     static bool uses_resp2(reactor& core) {
         const auto log = core.loop().take_log();
-        return std::any_of(log.begin(), log.end(),
-                           [](const log_record& each) { return each.text.ends_with("using RESP2"); });
+        return std::ranges::any_of(log,
+                                   [](const log_record& each) { return each.text.ends_with("using RESP2"); });
     }
     static void run(reactor& core, const std::string& command_line) {
         auto operation = std::make_shared<command>(command_line);

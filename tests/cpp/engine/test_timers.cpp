@@ -135,7 +135,7 @@ TEST(timers, queue_agrees_with_a_plain_list) {
                 }
                 queue.run(now);
         }
-        ASSERT_EQ(queue.earliest(), *std::min_element(model.begin(), model.end()));
+        ASSERT_EQ(queue.earliest(), *std::ranges::min_element(model));
     }
     for (std::size_t i = 0; i < 60; ++i) EXPECT_EQ(timers[i]->calls, expected[i]);
 }

@@ -49,7 +49,7 @@ std::vector<wire::reply> receive(std::string_view bytes, std::size_t packet_size
 
 bool are_equal(const wire::reply& a, const wire::reply& b) {
     return a.type == b.type && a.integer == b.integer && a.text == b.text &&
-           std::equal(a.items.begin(), a.items.end(), b.items.begin(), b.items.end(), are_equal);
+           std::ranges::equal(a.items, b.items, are_equal);
 }
 
 bool is_slot_table(const wire::reply& reply) {
@@ -135,8 +135,7 @@ bool urls(std::string_view input) {
 bool replies(std::string_view input) {
     auto whole = receive(input, input.size());
     const auto split = receive(input, 3);
-    require(std::equal(whole.begin(), whole.end(), split.begin(), split.end(), are_equal),
-            "replies do not depend on the size of the packets");
+    require(std::ranges::equal(whole, split, are_equal), "replies do not depend on the size of the packets");
     if (whole.empty()) return false;
     static const accounts::settings settings{};
     static const auto request = accounts::request_of(*settings.client->scheme.keys_of("ann"), -3, "id");
@@ -166,7 +165,7 @@ bool records(std::string_view input) {
     const std::array accepted{is_ledger_record(driver, input), is_once_record(driver, input),
                               is_history_entry(input), parse_balance(input).has_value(),
                               locks::owner_of(input) != locks::owner_of("")};
-    return std::count(accepted.begin(), accepted.end(), true) > 0;
+    return std::ranges::count(accepted, true) > 0;
 }
 
 }  // namespace redislock::fuzz

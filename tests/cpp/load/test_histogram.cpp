@@ -23,7 +23,7 @@ nanos exact_quantile(const std::vector<nanos>& sorted, double share) {
 void expect_exact_quantiles(std::vector<nanos> values) {
     histogram histogram;
     for (nanos each : values) histogram.record(each);
-    std::sort(values.begin(), values.end());
+    std::ranges::sort(values);
     for (double share : shares) {
         const auto exact = static_cast<double>(exact_quantile(values, share));
         EXPECT_NEAR(static_cast<double>(histogram.quantile(share)), exact, exact * 0.001) << share;

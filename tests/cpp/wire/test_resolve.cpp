@@ -36,8 +36,8 @@ TEST(resolve, localhost_is_resolved_immediately) {
     ASSERT_TRUE(pending_lookup->ready());
     const auto result = pending_lookup->take();
     ASSERT_TRUE(result.has_value());
-    EXPECT_TRUE(std::any_of(result->begin(), result->end(),
-                            [](const std::string& each) { return each == "127.0.0.1" || each == "::1"; }));
+    EXPECT_TRUE(std::ranges::any_of(
+        *result, [](const std::string& each) { return each == "127.0.0.1" || each == "::1"; }));
 }
 
 TEST(resolve, other_names_are_resolved_by_a_thread_that_notifies_once) {

@@ -37,8 +37,7 @@ result<bool> read_exec(const engine::batch_replies& replies, const std::string& 
     const std::size_t commands = replies.size() - 2;  // without MULTI and EXEC
     if (exec.type != wire::reply::kind::array || exec.items.size() != commands)
         return partly_applied(key, wire::unexpected_reply(exec).message);
-    const auto failed = std::find_if(exec.items.begin(), exec.items.end(),
-                                     [](const auto& item) { return item.is_failure(); });
+    const auto failed = std::ranges::find_if(exec.items, &wire::reply::is_failure);
     if (failed != exec.items.end() && commands > 1) return partly_applied(key, failed->text);
     return true;
 }
