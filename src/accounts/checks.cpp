@@ -1,6 +1,7 @@
 #include "accounts/checks.hpp"
 
 #include <algorithm>
+#include <format>
 
 #include "accounts/codec.hpp"
 
@@ -108,11 +109,11 @@ result<done> check_move(const request& request, bool is_exchange) {
     if (is_exchange || std::ranges::none_of(request.budgets, receives)) return done{};
     const amount sum = sum_of_money(request);
     if (sum == 0) return done{};
-    return invalid(
-        "changes must sum to zero if an account receives, but its accounts and tuples sum to " +
-        std::to_string(sum) +
-        "; check for equal keys (a dict keeps only the last, e.g. if the buyer is the seller), and for a fee "
-        "without its account; only for different units, such as gold and gems, pass exchange=True");
+    return invalid(std::format(
+        "changes must sum to zero if an account receives, but its accounts and tuples sum to {}; check for "
+        "equal keys (a dict keeps only the last, e.g. if the buyer is the seller), and for a fee without its "
+        "account; only for different units, such as gold and gems, pass exchange=True",
+        sum));
 }
 
 result<done> check_confirm(const request& request, const charges& charges) {

@@ -1,6 +1,7 @@
 #include "accounts/codec.hpp"
 
 #include <array>
+#include <format>
 #include <utility>
 
 #include "accounts/fields.hpp"
@@ -11,13 +12,14 @@ namespace {
 
 error other_keys_error(std::string_view key, std::string_view id, const std::string& pattern) {
     const std::string budget = pattern == "stock" ? "stock" : "account";
-    return {errc::configuration,
-            "'" + std::string(id) + "' is stored for another of its budgets, but not for the key '" +
-                std::string(key) + "'; nothing was changed; pass the same " + pattern +
-                "_key and prefix as the application (for commands: --" + pattern +
-                "-key and --prefix). If they are the same, somebody has deleted this " + budget +
-                "'s keys with Redis, or the server has evicted them: create the " + budget +
-                " if it is missing, and repeat the call with allow_eviction=yes in the URL"};
+    return {
+        errc::configuration,
+        std::format(
+            "'{0}' is stored for another of its budgets, but not for the key '{1}'; nothing was changed; "
+            "pass the same {2}_key and prefix as the application (for commands: --{2}-key and --prefix). If "
+            "they are the same, somebody has deleted this {3}'s keys with Redis, or the server has evicted "
+            "them: create the {3} if it is missing, and repeat the call with allow_eviction=yes in the URL",
+            id, key, pattern, budget)};
 }
 
 constexpr std::string_view other_redis_type = "another Redis type than a string, such as a hash";
@@ -43,10 +45,10 @@ std::string_view describe_value(std::string_view value) noexcept {
 }
 
 error corrupt(std::string_view key, std::string_view found) {
-    return {errc::corrupt_balance, "key '" + std::string(key) + "' does not hold a balance, but " +
-                                       std::string(found) +
-                                       "; a balance must be an integer from -(2^53-1) to 2^53-1 without "
-                                       "leading zeros; nothing was changed"};
+    return {errc::corrupt_balance,
+            std::format("key '{}' does not hold a balance, but {}; a balance must be an integer from "
+                        "-(2^53-1) to 2^53-1 without leading zeros; nothing was changed",
+                        key, found)};
 }
 
 // Parses "4,-,7". False if an item is no number, or if the list is neither empty nor has `size` items.

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <charconv>
+#include <format>
 
 #include "types/amount.hpp"
 #include "types/defaults.hpp"
@@ -202,16 +203,17 @@ result<done> key_scheme::key_template::parse(std::string_view text) {
     const std::string placeholder = "{" + std::string(variable_) + "}";
     const auto at = text.find(placeholder);
     if (at == std::string_view::npos || text.find(placeholder, at + 1) != std::string_view::npos) {
-        return {errc::configuration, std::string(option_) + " must contain " + placeholder +
-                                         " exactly once, e.g. 'shop:" + placeholder + "'"};
+        return {errc::configuration,
+                std::format("{0} must contain {1} exactly once, e.g. 'shop:{1}'", option_, placeholder)};
     }
     before_ = text.substr(0, at);
     after_ = text.substr(at + placeholder.size());
     is_set_ = true;
     const std::string sample = before_ + "name" + after_;
     if (sample.find_first_of("{}") != std::string::npos && !has_hash_tag(sample)) {
-        return {errc::configuration, std::string(option_) + "'s braces besides " + placeholder +
-                                         " must form a hash tag, e.g. 'shop:{" + placeholder + "}'"};
+        return {errc::configuration,
+                std::format("{0}'s braces besides {1} must form a hash tag, e.g. 'shop:{{{1}}}'", option_,
+                            placeholder)};
     }
     return done{};
 }

@@ -1,5 +1,7 @@
 #include "wire/build_info.hpp"
 
+#include <format>
+
 #include "wire/hiredis.hpp"
 
 #if REDISLOCK_TLS
@@ -8,10 +10,7 @@
 
 namespace redislock::wire {
 
-std::string hiredis_version() {
-    return std::to_string(HIREDIS_MAJOR) + "." + std::to_string(HIREDIS_MINOR) + "." +
-           std::to_string(HIREDIS_PATCH);
-}
+std::string hiredis_version() { return std::format("{}.{}.{}", HIREDIS_MAJOR, HIREDIS_MINOR, HIREDIS_PATCH); }
 
 std::string tls_version() {
 #if REDISLOCK_TLS

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cctype>
+#include <format>
 
 #include "wire/server_error.hpp"
 
@@ -137,16 +138,15 @@ error to_handshake_error(std::string_view command, const reply& reply, const opt
         std::string advice = "set them in the URL or with username= and password=";
         if (settings.credentials) advice = "credentials= has returned them";
         else if (settings.is_sentinel) advice = "set sentinel_username= and sentinel_password=";
-        return {errc::authentication, "the server at " + settings.redacted() +
-                                          " refused the user name or password (" + shown.text + "); " +
-                                          advice};
+        return {errc::authentication,
+                std::format("the server at {} refused the user name or password ({}); {}",
+                            settings.redacted(), shown.text, advice)};
     }
     if (command == "SELECT" && reply.failed_with("ERR")) {  // other errors, like BUSY, are temporary
-        return {errc::configuration,
-                "the server refused db=" + std::to_string(settings.db) + ": " + shown.text};
+        return {errc::configuration, std::format("the server refused db={}: {}", settings.db, shown.text)};
     }
     auto failure = to_error(shown);
-    failure.message = settings.redacted() + " refused " + std::string(command) + ": " + failure.message;
+    failure.message = std::format("{} refused {}: {}", settings.redacted(), command, failure.message);
     return failure;
 }
 

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <array>
 #include <bit>
+#include <cstdint>
+#include <format>
 #include <span>
 
 namespace redislock::wire {
@@ -51,11 +53,7 @@ std::u32string to_code_points(std::string_view text) {
 
 // For example "U+FEFF".
 std::string to_unicode_notation(char32_t character) {
-    constexpr std::string_view digits = "0123456789ABCDEF";
-    std::string number;
-    for (; character != 0 || number.size() < 4; character >>= 4U) number += digits[character & 15U];
-    std::ranges::reverse(number);
-    return "U+" + number;
+    return std::format("U+{:04X}", static_cast<std::uint32_t>(character));
 }
 
 std::optional<std::string> describe_end(const std::string& verb, char32_t character) {

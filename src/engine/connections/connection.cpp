@@ -1,6 +1,7 @@
 #include "engine/connections/connection.hpp"
 
 #include <algorithm>
+#include <format>
 #include <utility>
 
 #include "engine/connections/liveness_check.hpp"
@@ -52,7 +53,7 @@ std::string format_seconds(nanos duration) {
     const auto milliseconds = duration / millisecond;
     std::string text = std::to_string(milliseconds / 1000);
     if (milliseconds % 1000 != 0) {
-        std::string rest = std::to_string(1000 + milliseconds % 1000).substr(1);  // three digits
+        std::string rest = std::format("{:03}", milliseconds % 1000);
         rest.erase(rest.find_last_not_of('0') + 1);
         text += "." + rest;
     }
@@ -421,10 +422,10 @@ void connection::on_timer() {
             return;
         case state::dead: return;
         default:
-            fail(
-                {errc::connection_failed, "cannot connect to " + endpoint_.settings.redacted() + " within " +
-                                              format_seconds(endpoint_.settings.effective_connect_timeout()) +
-                                              ": " + last_error_.message});
+            fail({errc::connection_failed,
+                  std::format("cannot connect to {} within {}: {}", endpoint_.settings.redacted(),
+                              format_seconds(endpoint_.settings.effective_connect_timeout()),
+                              last_error_.message)});
     }
 }
 

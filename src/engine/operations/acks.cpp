@@ -1,6 +1,7 @@
 #include "engine/operations/acks.hpp"
 
 #include <algorithm>
+#include <format>
 #include <string>
 
 #include "types/keys.hpp"
@@ -41,8 +42,8 @@ result<done> check_acks(const wire::reply& first, const wire::reply& last, std::
     }
     const std::int64_t confirmed = last.integer;
     if (confirmed >= acks) return done{};
-    return not_replicated("only " + std::to_string(confirmed) + " of " + std::to_string(acks) +
-                          " replicas have acknowledged it in time");
+    return not_replicated(
+        std::format("only {} of {} replicas have acknowledged it in time", confirmed, acks));
 }
 
 }  // namespace redislock::engine

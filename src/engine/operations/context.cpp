@@ -1,7 +1,7 @@
 #include "engine/operations/context.hpp"
 
 #include <algorithm>
-#include <cstdio>
+#include <format>
 
 #include "wire/server_error.hpp"
 
@@ -256,11 +256,10 @@ error context::interruption_error(errc reason, const std::string& condition) con
     const errc code = in_doubt ? errc::outcome_unknown : reason;
     if (reason == errc::cancelled) return {code, "cancelled while " + condition};
     if (reason == errc::closed) return {code, "the client was closed while " + condition};
-    char text[64];
-    std::snprintf(text, sizeof text, "timed out after %g s, ", static_cast<double>(timeout_) / 1e9);
     const std::string refusal = backend_.refusal();
     const bool adds_refusal = !condition.contains(refusal);
-    return {code, text + condition + (adds_refusal ? "; " + refusal : "")};
+    return {code, std::format("timed out after {:g} s, {}{}", static_cast<double>(timeout_) / 1e9, condition,
+                              adds_refusal ? "; " + refusal : "")};
 }
 
 }  // namespace redislock::engine
