@@ -1,9 +1,10 @@
 #include "memory/decimals.hpp"
 
+#include <algorithm>
+#include <charconv>
 #include <clocale>
 #include <cmath>
 #include <cstdint>
-#include <cstdio>
 #include <cstdlib>
 #ifdef __APPLE__
 #include <xlocale.h>
@@ -24,22 +25,15 @@ struct decimal {
     int exponent = 0;
 };
 
-// Tries 15, 16 and 17 significant digits. 17 are always enough.
+// `value` is finite and positive.
 decimal shortest_decimal(double value) {
-    char text[40];
-    for (int precision = 14; precision < 17; ++precision) {
-        std::snprintf(text, sizeof text, "%.*e", precision, value);
-        if (std::strtod(text, nullptr) == value) break;
-    }
-    const std::string_view written(text);
-    const auto exponent_mark = written.find('e');
-    decimal number;
-    number.digits = written.substr(0, 1);
-    number.digits += written.substr(2, exponent_mark - 2);
-    const auto last = number.digits.find_last_not_of('0');
-    number.digits.erase(last == std::string::npos ? 1 : last + 1);
-    number.exponent = static_cast<int>(std::strtol(text + exponent_mark + 1, nullptr, 10)) -
-                      static_cast<int>(number.digits.size()) + 1;
+    char text[32];  // such as "1.25e+02"
+    char* const end = std::to_chars(text, std::end(text), value, std::chars_format::scientific).ptr;
+    char* const exponent_mark = std::ranges::find(text, end, 'e');
+    decimal number{.digits = std::string(text, exponent_mark)};
+    std::erase(number.digits, '.');
+    const int magnitude = std::stoi(std::string(exponent_mark + 1, end));
+    number.exponent = magnitude - static_cast<int>(number.digits.size()) + 1;
     return number;
 }
 
@@ -75,7 +69,6 @@ std::string to_decimal(double value) {
     if (value > -limit && value < limit && value == std::trunc(value)) {
         return std::string(digits(static_cast<std::int64_t>(value)).view());
     }
-    const c_locale_scope scope;
     return (value < 0 ? "-" : "") + format(shortest_decimal(std::fabs(value)));
 }
 

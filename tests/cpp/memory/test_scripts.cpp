@@ -41,6 +41,7 @@ TEST(decimals, have_the_format_of_redis) {
     EXPECT_EQ(to_decimal(1e-7), "1e-7");
     EXPECT_EQ(to_decimal(-0.0001), "-0.0001");
     EXPECT_EQ(to_decimal(1.5e300), "1.5e+300");
+    EXPECT_EQ(to_decimal(5e-324), "5e-324");
     EXPECT_EQ(to_decimal(-1.0 / 0.0), "-inf");
     EXPECT_EQ(parse_decimal("1.5"), 1.5);
     EXPECT_EQ(parse_decimal("-inf"), -1.0 / 0.0);
