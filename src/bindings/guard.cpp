@@ -29,30 +29,17 @@ PyObject* make_guarded_call(PyObject* type) {
     return nullptr;
 }
 
-// Takes the exception that is set, with its traceback.
-PyObject* take_exception() {
-    PyObject* type = nullptr;
-    PyObject* exception = nullptr;
-    PyObject* traceback = nullptr;
-    PyErr_Fetch(&type, &exception, &traceback);
-    PyErr_NormalizeException(&type, &exception, &traceback);
-    if (traceback != nullptr) PyException_SetTraceback(exception, traceback);
-    Py_XDECREF(type);
-    Py_XDECREF(traceback);
-    return exception;
-}
-
 // Calls `undo` while an exception is set. As in an `except` clause, an exception of `undo` replaces it.
 [[gnu::no_sanitize_address]] void call_undo(PyObject* undo, PyObject* const* arguments, std::size_t count) {
-    PyObject* exception = take_exception();
+    PyObject* exception = PyErr_GetRaisedException();
     if (PyObject* returned = PyObject_Vectorcall(undo, arguments, count, nullptr)) {
         Py_DECREF(returned);
     } else {
-        PyObject* first = std::exchange(exception, take_exception());
+        PyObject* first = std::exchange(exception, PyErr_GetRaisedException());
         if (first == exception) Py_DECREF(first);
         else PyException_SetContext(exception, first);
     }
-    PyErr_Restore(PyObject_Type(exception), exception, PyException_GetTraceback(exception));
+    PyErr_SetRaisedException(exception);
 }
 
 [[gnu::no_sanitize_address]] PyObject* call_guarded(PyObject* parts, PyObject* const* given,

@@ -5,7 +5,6 @@
 
 #include <optional>
 
-#include "bindings/without_gil.hpp"
 #include "locks/notices.hpp"
 
 namespace redislock::bindings {
@@ -43,7 +42,7 @@ void set_ends_with_client(const python_held_lock& self, bool ends_with_client) {
 
 void wait_for_notice(const py::object& seconds) {
     const nanos timeout = to_nanos(seconds, "seconds", true);
-    const without_gil released;
+    const py::gil_scoped_release released;
     locks::wait_for_notice(timeout);
 }
 

@@ -5,7 +5,6 @@
 #include <mutex>
 
 #include "bindings/bindings.hpp"
-#include "bindings/without_gil.hpp"
 #include "load/generator.hpp"
 
 namespace redislock::bindings {
@@ -80,7 +79,7 @@ public:
         bool more = false;
         std::vector<engine::log_record> log;
         {
-            const without_gil released;
+            const py::gil_scoped_release released;
             const std::scoped_lock guard(mutex_);
             more = generator().step(max_duration);
             log = generator_->take_log();
@@ -90,19 +89,19 @@ public:
     }
 
     void stop() {
-        const without_gil released;
+        const py::gil_scoped_release released;
         const std::scoped_lock guard(mutex_);
         if (generator_) generator_->stop();
     }
 
     void abort() {
-        const without_gil released;
+        const py::gil_scoped_release released;
         const std::scoped_lock guard(mutex_);
         if (generator_) generator_->abort();
     }
 
     void close() {
-        const without_gil released;
+        const py::gil_scoped_release released;
         const std::scoped_lock guard(mutex_);
         generator_.reset();
     }
@@ -158,7 +157,11 @@ private:
     }
 
     std::unique_lock<std::mutex> lock_running() {
-        auto lock = lock_without_gil(mutex_);
+        std::unique_lock lock(mutex_, std::defer_lock);
+        {
+            const py::gil_scoped_release released;  // the thread that holds the mutex may need the GIL
+            lock.lock();
+        }
         generator();
         return lock;
     }

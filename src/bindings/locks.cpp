@@ -5,7 +5,6 @@
 #include "bindings/drivers.hpp"
 #include "bindings/held_lock.hpp"
 #include "bindings/operation_factory.hpp"
-#include "bindings/without_gil.hpp"
 #include "locks/acquire.hpp"
 #include "locks/holding.hpp"
 #include "locks/identity.hpp"
@@ -250,7 +249,7 @@ void check_lock_durations(const py::object& lease, const py::object& wait, const
 }
 
 void end_locks() {
-    const without_gil released;
+    const py::gil_scoped_release released;
     locks::end_all();
 }
 

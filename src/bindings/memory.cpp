@@ -1,6 +1,5 @@
 // _core.MemorySession: sends commands to a memory:// server. For tests, which compare it with real servers.
 #include "bindings/bindings.hpp"
-#include "bindings/without_gil.hpp"
 #include "wire/command.hpp"
 
 namespace redislock::bindings {
@@ -30,7 +29,7 @@ py::object execute(memory::session& session, const py::list& arguments) {
     for (const auto argument : arguments) request.argument(std::string_view(py::cast<std::string>(argument)));
     std::vector<wire::reply> replies;
     {
-        const without_gil waiting;
+        const py::gil_scoped_release released;
         memory::locked_server(session.server()).execute(session, request.bytes(), replies);
     }
     return to_value(replies.at(0));

@@ -3,7 +3,6 @@
 #include <pybind11/typing.h>
 
 #include "bindings/bindings.hpp"
-#include "bindings/without_gil.hpp"
 #include "client/backend_factory.hpp"
 #include "engine/connections/allowed_servers.hpp"
 #include "wire/stray_characters.hpp"
@@ -141,7 +140,7 @@ void register_credentials(py::module_& m) {
             "wait",
             [](const python_credentials& self, const py::object& seconds) {
                 const nanos timeout = seconds.is_none() ? never : to_nanos(seconds, "seconds", true);
-                const without_gil released;
+                const py::gil_scoped_release released;
                 return self.shared->wait(timeout);
             },
             "seconds"_a,

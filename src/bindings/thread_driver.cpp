@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "bindings/drivers.hpp"
-#include "bindings/without_gil.hpp"
 
 namespace redislock::bindings {
 namespace {
@@ -58,7 +57,7 @@ public:
         bool finished = false;
         bool started = false;
         {
-            const without_gil released;
+            const py::gil_scoped_release released;
             started = driver->start(operation);
             if (started) finished = driver->wait(*operation, max_wait);
         }
@@ -74,7 +73,7 @@ public:
                 throw py::error_already_set();
             }
             if (finished) break;
-            const without_gil released;
+            const py::gil_scoped_release released;
             finished = driver->wait(*operation, max_wait);
         }
         driver->resumed();
@@ -89,7 +88,7 @@ public:
     void close() {
         const auto driver = take_driver();
         if (!driver) return;
-        const without_gil released;
+        const py::gil_scoped_release released;
         driver->close();
     }
 
@@ -132,7 +131,7 @@ private:
     // second.
     static void cancel_interrupted(engine::thread_driver& driver, python_operation& operation) {
         operation.count_cancelled();
-        const without_gil released;
+        const py::gil_scoped_release released;
         driver.cancel(operation);
         if (!driver.wait(operation, second)) return;
         driver.resumed();
