@@ -1,5 +1,8 @@
-// A value or an error. Unlike std::expected, it takes an error implicitly, and throws if the wrong one is
-// read.
+// A value or an error.
+//
+// This is not std::expected, for two reasons. A function can `return failure;` or `return {code, message};`,
+// without std::unexpected. And reading the value of a failure, or the error of a success, throws an
+// exception, where `*`, `->` and `error()` of std::expected have undefined behaviour.
 #pragma once
 
 #include <utility>
