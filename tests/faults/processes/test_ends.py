@@ -467,7 +467,8 @@ def test_close_ends_calls_with_the_right_error(method, proxy, server, connect, r
 
 
 OPEN_GENERATOR = """
-    import sys, typing
+    import sys
+    from typing import List  # Python would clear the module `typing` if a global referred to it
     url, name, block, last_step = sys.argv[1:]
     if last_step == "patched":
         import gevent.monkey; gevent.monkey.patch_all()
@@ -483,7 +484,7 @@ OPEN_GENERATOR = """
     next(unfinished)
     if last_step == "close": client.close()
     if last_step == "lose": client.unlock(name)
-    if last_step == "annotate": typing.List[type("Report", (), {"rows": rows})]  # `typing` caches this
+    if last_step == "annotate": List[type("Report", (), {"rows": rows})]  # `typing` caches this
 """
 
 
