@@ -3,6 +3,7 @@
 Exit codes: 1 money was lost, 2 usage or output error, 3 server error, 130 Ctrl-C.
 """
 
+import datetime as dt
 import json
 import re
 import select
@@ -65,7 +66,7 @@ def test_json_report_is_complete(compare, server, out):
     assert report["settings"]["users"] == 16
     assert report["settings"]["balance"] > 0
     assert set(report["versions"]) == {"redislock", "hiredis", "python", "server"}
-    assert report["server"]["persistence"] == {"aof": False, "save": ""}
+    assert report["server"]["persistence"] == {"aof": False, "appendfsync": "everysec", "save": ""}
     assert report["server"]["maxmemory"] == "0"
     assert report["server"]["maxmemory_policy"]
     assert report["cpu"]["count"] >= 1
@@ -83,6 +84,26 @@ def test_json_report_is_complete(compare, server, out):
     assert lua["consistency"]["passed"]
     assert "cells" not in report
     assert "rounds" not in lua
+
+
+@pytest.mark.ci
+def test_started_is_the_time_before_the_first_run(compare, on_progress, out):
+    times = []
+    on_progress.append(lambda _: times.append(dt.datetime.now(dt.UTC)))
+    before = dt.datetime.now(dt.UTC).replace(microsecond=0)
+    compare("--strategies", "lua", "--duration", "1.5", "--json", out, count=None)
+    assert before <= dt.datetime.fromisoformat(read(out)["started"]) <= times[0]
+
+
+@pytest.mark.parametrize(("permission", "recorded"), [("+config", "always"), ("-config", None)])
+def test_appendfsync_is_recorded_if_the_server_tells_it(compare, start_server, out, permission, recorded):
+    server = start_server(port=0, config={"appendonly": "yes", "appendfsync": "always"})
+    with redis.Redis.from_url(server.url) as admin:
+        admin.execute_command("ACL", "SETUSER", "default", permission)
+    page = out.with_suffix(".html")
+    compare("--strategies", "lua", "--json", out, "--html", page, url=server.url, count=16)
+    assert read(out)["server"]["persistence"]["appendfsync"] == recorded
+    assert f"append-only file on, appendfsync {recorded or 'unknown'}," in page.read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("variables", [{}, TERMINAL, NARROW], ids=["pipe", "terminal", "narrow"])
