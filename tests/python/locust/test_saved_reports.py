@@ -1,0 +1,192 @@
+"""The files that redislock adds to those of --html and --csv, and the table's rows as numbers."""
+
+import csv
+import json
+import re
+
+import pytest
+from shared.examples.doc_snippets import last_snippet
+from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust
+from shared.processes import fork_server
+from shared.processes.browser import open_browser
+
+pytestmark = [needs_locust, pytest.mark.ci]
+
+WITHDRAW = 'self.client.withdraw_lua("ann", 3)'
+LOSE = 'self.client.withdraw_naive("ann", 3)'
+
+
+def read_csv(path):
+    with path.open(encoding="utf-8", newline="") as file:
+        return list(csv.DictReader(file))
+
+
+def read_page(path):
+    return json.loads(re.search(r"const SAVED = (.*);  //", path.read_text(encoding="utf-8"))[1])
+
+
+@in_one_and_two_processes
+def test_files_have_the_table_the_check_and_the_warning(run_task, tmp_path, processes):
+    files = "--html", tmp_path / "pages" / "{u}-users.html", "--csv", tmp_path / "tables" / "run.1"
+    more = f"""
+        @events.quitting.add_listener
+        def read_same_configuration(environment, **_):
+            if isinstance(environment.runner, WorkerRunner):
+                environment.parsed_options.csv_prefix = {str(tmp_path / "worker")!r}
+    """
+    run = run_task(WITHDRAW, *files, *processes, accounts={"ann": 30}, more=more)
+    page, table = tmp_path / "pages" / "8-users.redislock.html", tmp_path / "tables" / "run.1.redislock.csv"
+    assert re.findall("results saved in (.*)", run.log) == [str(page), str(table)]
+    (warning,) = re.findall("(?m)^warning: (.*)", run.log)
+    printed, (row,), data = run.table()["withdraw_lua"], read_csv(table), read_page(page)
+    assert (row["request"], row["ok"], row["gave_up"]) == ("withdraw_lua", "10", "0.0")
+    assert int(row["insufficient"]) == printed["insufficient"] > 0
+    assert float(row["rate"]) == pytest.approx(printed["rate"], abs=0.5)
+    latencies = [float(row["mean_ms"]), float(row["p99_ms"])]
+    assert latencies == pytest.approx([printed["mean"], printed["p99"]], rel=0.01)
+    assert (row["consistency_check"], row["warning"]) == ("passed", warning)
+    assert (data["consistency"], data["warning"]) == ("passed", warning)
+    assert data["table"][1][:2] == ["withdraw_lua", "10"]
+
+
+@pytest.mark.parametrize(
+    ("number", "processes"), [("SIGINT", ()), ("SIGTERM", ()), ("SIGTERM", ("--processes", "2"))]
+)
+def test_files_are_saved_after_a_signal(run_task, tmp_path, number, processes):
+    more = f"""
+        @events.spawning_complete.add_listener
+        def send_signal(**_):
+            def wait_and_send():
+                while not runner.stats.total.num_requests:
+                    gevent.sleep(0.01)
+                os.kill(os.getpid(), signal.{number})
+            if not isinstance(runner, WorkerRunner):
+                gevent.spawn(wait_and_send)
+
+        events.init.add_listener(lambda runner, **_: globals().update(runner=runner))
+    """
+    files = "--html", tmp_path / "report", "--csv", tmp_path / "report"
+    run = run_task(LOSE, *files, *processes, more=more, until=False, code=1)
+    assert run.check.startswith("lost ")
+    assert run.log.count("results saved in") == 2
+    assert read_csv(tmp_path / "report.redislock.csv")[0]["consistency_check"] == run.check
+    assert read_page(tmp_path / "report.redislock.html")["consistency"] == run.check
+
+
+def test_without_a_run_the_page_says_so(start, tmp_path):
+    assert start("--html", tmp_path / "report.html").stop()[0] == 0
+    assert read_page(tmp_path / "report.redislock.html")["consistency"] == "none, because no run has started"
+
+
+@pytest.mark.parametrize(("task", "check", "code"), [(WITHDRAW, "passed", 0), (LOSE, "lost ", 1)])
+def test_a_file_that_cannot_be_written_hides_nothing(run_task, tmp_path, task, check, code):
+    (tmp_path / "report.redislock.html").mkdir()
+    run = run_task(task, "--html", tmp_path / "report.html", "--csv", tmp_path / "report", code=code)
+    assert re.search("cannot write .*report.redislock.html: .*directory", run.log)
+    assert run.check.startswith(check)
+    assert read_csv(tmp_path / "report.redislock.csv")[0]["consistency_check"] == run.check
+
+
+def test_check_is_printed_if_locust_cannot_write_its_own_page(server, user, tmp_path):
+    (tmp_path / "users.py").write_text(buyer(LOSE, {"ann": 10**9}), encoding="utf-8")
+    command = ["-m", "locust", "-f", tmp_path / "users.py", "--headless", "-u", "8", "-r", "8", "-t", "2s"]
+    command += ["--html", tmp_path / "users.py" / "report.html"]
+    done = fork_server.run(fork_server.LOCUST, command, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
+    assert done.returncode == 1
+    assert re.search("cannot write .*report.redislock.html", done.stderr)
+    assert "consistency check: lost " in done.stderr
+
+
+def test_csv_has_a_row_without_requests_and_no_file_has_the_password(run_task, start_server, tmp_path):
+    url = start_server(port=0, config={"requirepass": "right"}).url.replace("redis://", "redis://:s3same@")
+    files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
+    run = run_task(WITHDRAW, *files, until=False, code=1, REDISLOCK_URL=url)
+    (row,) = read_csv(tmp_path / "report.redislock.csv")
+    assert run.check.startswith("not possible: ")
+    assert (row["request"], row["consistency_check"]) == ("", run.check)
+    for suffix in ("html", "csv"):
+        assert "s3same" not in (tmp_path / f"report.redislock.{suffix}").read_text(encoding="utf-8")
+
+
+MARKUP = "</script><!--<img src=x>NOTE"
+NAMES = ["=1+1", "+1", "-1", " @SUM(1)", 'a,"b"\n=1', "constructor", MARKUP]
+CART = f"""
+    self.client.withdraw_lua("ann", 1)
+    self.client.reserve("ann", 1, str(uuid.uuid4())).cancel()
+    self.client.reserve("ann", 1, order := str(uuid.uuid4())).confirm()
+    self.client.refund("ann", order, idempotency_key="all")
+    self.client.init({MARKUP!r}, 1)
+    self.client.deposit({MARKUP!r}, 1)
+    for name in {NAMES!r}:
+        events.request.fire(request_type="POST", name=name, response_time=1, response_length=0)
+    time.sleep(0.05)
+"""
+
+
+def test_page_needs_no_server_and_names_stay_text(run_task, tmp_path):
+    files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
+    run = run_task(CART, *files, "-t", "6s", users=1, until=False)
+    requests = [row["request"] for row in read_csv(tmp_path / "report.redislock.csv")]
+    assert {"'=1+1", "'+1", "'-1", "' @SUM(1)", r'a,"b"\n=1', MARKUP} < {*requests}
+    with open_browser(tmp_path / "profile") as browser:
+
+        def values(selector, expression):
+            script = f"return [...document.querySelectorAll(arguments[0])].map(each => {expression})"
+            return browser.execute_script(script, selector)
+
+        browser.get((tmp_path / "report.redislock.html").as_uri())
+        assert MARKUP in run.check
+        assert values("#consistency", "each.textContent") == [f"Consistency check: {run.check}"]
+        assert {*NAMES, "reserve", "confirm", "cancel", "refund"} < {*values("td", "each.textContent")}
+        assert values("img", "1") == browser.execute_script("return performance.getEntriesByType('resource')")
+        for chart in ("#ok", "#p99"):
+            assert all(values(f"{chart} polyline", "each.points.length"))
+            assert len({*values(f"{chart} polyline", "getComputedStyle(each).stroke")}) == len(requests)
+        markers = values("td path", "each.getAttribute('d') + each.hasAttribute('stroke')")
+        assert len({*markers}) == len(requests)
+
+
+@pytest.mark.parametrize(
+    ("latency", "status", "code", "processes"),
+    [
+        (1, "", 0, ()),
+        (1, "", 0, ("--processes", "2")),
+        (60, "", 1, ("--processes", "2")),
+        (1, " (conflict)", 1, ()),
+        (None, "", 1, ()),
+    ],
+    ids=["passes", "passes with workers", "p99", "gave up", "rate"],
+)
+def test_listener_of_the_guide(run_task, latency, status, code, processes):
+    task = f"""
+        for name in ["buy", "buy{status}"] * {2000 if latency else 1}:
+            self.environment.stats.log_request("redislock", name, {latency or 1}, 0)
+        time.sleep(0.05)
+    """
+    more = last_snippet("locust-reports.md")
+    run = run_task(task, *processes, accounts={}, more=more, users=2, code=code)
+    assert run.log.count("missed a target: ResultRow(request='buy'") == code
+
+
+def test_results_are_the_numbers_of_the_table(run_with_buyer):
+    error, (row,) = run_with_buyer("""
+import dataclasses
+from redislock.locust import _events, results
+
+try:
+    results(environment)
+except RuntimeError as raised:
+    error = str(raised)
+table = _events.run_of(environment).results
+table.strategies = ["lua", "lock", "watch"]
+environment.stats.total.start_time = begin = time.time() // 1 + 1
+table.stopped_at = begin + 30
+for status, count in {"": 95, " (conflict)": 5}.items():
+    for _ in range(count):
+        environment.stats.log_request("redislock", "withdraw_watch" + status, 70 if status else 2.5, 0)
+print(json.dumps([error, [dataclasses.asdict(row) for row in results(environment)]]))
+""")
+    assert "RedisLockUser" in error
+    counts = row.pop("counts")
+    assert (counts["ok"], counts["conflict"], counts["error"]) == (95, 5, 0)
+    assert row == {"request": "withdraw_watch", "gave_up": 0.05, "rate": 9.5, "mean_ms": 2.5, "p99_ms": 2.5}
