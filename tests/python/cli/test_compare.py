@@ -95,6 +95,7 @@ def test_started_is_the_time_before_the_first_run(compare, on_progress, out):
     assert before <= dt.datetime.fromisoformat(read(out)["started"]) <= times[0]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("permission", "recorded"), [("+config", "always"), ("-config", None)])
 def test_appendfsync_is_recorded_if_the_server_tells_it(compare, start_server, out, permission, recorded):
     server = start_server(port=0, config={"appendonly": "yes", "appendfsync": "always"})
