@@ -4,7 +4,11 @@ Their order and time matter. Modules register hooks for forks and for the exit w
 locks are released in signal handlers, in forked children and while Python ends, where an import can fail.
 """
 
+import importlib
 import sys
+
+# The modules with imports of their own that a lock needs while Python ends, for example to log its loss.
+_USED_AT_THE_END = ("contextlib", "logging", "threading", "weakref")
 
 
 def keep_own_imports_eager() -> None:
@@ -17,3 +21,6 @@ def keep_own_imports_eager() -> None:
         return previous is None or previous(importer, name, names)
 
     sys.set_lazy_imports_filter(may_be_lazy)
+    for module in map(importlib.import_module, _USED_AT_THE_END):
+        for name in dir(module):
+            getattr(module, name)  # resolves a lazy import; the program may have loaded the module earlier

@@ -13,14 +13,14 @@ STYLES = {"all": ("all", "import redislock"), "lazy import": ("normal", "lazy im
 
 @pytest.fixture(params=STYLES)
 def run(request, server, connect, user):
-    """Run a program, and return its output. It must print no errors, and leave no lock."""
+    """Run a program, and return its output. It must leave no lock, and print only this many warnings."""
     mode, statement = STYLES[request.param]
 
-    def run(source):
+    def run(source, warnings=0):
         preamble = f"import atexit, sys\n{statement}\nurl, name = sys.argv[1:]\nkept = []\n"
         command = programs.python(preamble + source, server.url, user)
         finished = programs.run(command, PYTHON_LAZY_IMPORTS=mode)
-        assert finished.stderr == ""
+        assert [user in line for line in finished.stderr.splitlines()] == [True] * warnings
         assert not connect(server.url).lock(user).locked()
         return finished.stdout
 
@@ -79,6 +79,10 @@ next(unfinished)
 
 def test_exit_ends_the_block_of_a_generator_quietly(run):
     assert run(GENERATOR) == ""
+
+
+def test_generator_reports_the_loss_of_its_lock_at_the_exit(run):
+    run(GENERATOR + "client.unlock(name)", warnings=1)
 
 
 FILTER = """
