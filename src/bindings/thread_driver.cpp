@@ -43,6 +43,7 @@ class thread_driver {
 public:
     explicit thread_driver(const client_options& options)
         : driver_(std::make_shared<engine::thread_driver>(make_reactor(options))) {}
+    // NOLINTNEXTLINE(bugprone-exception-escape): gil_scoped_release can throw only before the import
     ~thread_driver() {
         if (fork_.has_forked()) abandon_after_fork();
         else close();
