@@ -25,9 +25,9 @@ const account_keys& first_account(const request& request) {
     return request.budgets.front().sources.front().keys;
 }
 
-// Stocks and quotas have no marks.
+// Quotas have no marks.
 bool changes_mark(const request& request, const call& call) {
-    return call.replaces && first_account(request).kind.empty();
+    return call.replaces && !first_account(request).is_quota();
 }
 
 std::vector<std::string> keys_of_call(const settings& settings, const request& request, const call& call) {

@@ -193,6 +193,7 @@ def test_this_version_writes_the_keys_of_the_sample(raw, shop, go_to):
     with redislock.Client(shop.url, prefix="shop") as load_test:
         load_test._accounts.join_load_test()
         load_test.init("marked", 0)
+        load_test.stock("marked").set(0)
     with lock_with_waiters(shop):
         keys = dump_keys(raw)
     check_keys("server.json", keys)

@@ -221,6 +221,25 @@ def test_other_clients_remove_the_mark(load_test, blocking_client, raw, user, ca
     assert raw.exists(mark_of(user)) == keeps_mark
 
 
+@pytest.mark.parametrize(
+    ("call", "keeps_mark"),
+    [
+        (lambda stock: stock.set(1), False),
+        (lambda stock: stock.delete(), False),
+        (lambda stock: stock.create(1), True),
+        (lambda stock: stock.add(1, "delivery"), True),
+    ],
+    ids=["set", "delete", "create", "add"],
+)
+def test_stock_has_its_own_mark(load_test, blocking_client, raw, user, call, keeps_mark):
+    load_test.stock(user).set(100)
+    assert not raw.exists(mark_of(user))
+    load_test.init(user, 100)
+    call(blocking_client.stock(user))
+    assert raw.exists(f"redislock:{{{user}}}:stock:load-test") == keeps_mark
+    assert raw.exists(mark_of(user))
+
+
 def test_mark_ends_with_its_account(load_test, raw, user):
     load_test.create(user, expires_at=dt.datetime.now(dt.UTC) + dt.timedelta(hours=1))
     assert 0 < raw.ttl(mark_of(user)) <= 3600
