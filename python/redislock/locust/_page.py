@@ -37,7 +37,7 @@ def live_data(run: Run) -> dict[str, Any]:
 
 def live_check(run: Run) -> str:
     """Return what the web UI says about the consistency check. The text is empty if there is none."""
-    return run.conclusion or ("at the end of the run" if run.running and run.accounts else "")
+    return run.conclusion or ("at the end of the run" if run.running and run.budgets else "")
 
 
 def saved_page(run: Run) -> str:

@@ -107,7 +107,7 @@ with client.reserve("ann", 10**12, name + "-too-much"):
 def test_reservations_orders_refunds_and_transfers_count(run_task, processes):
     accounts = {"ann": START, "bob": 10_000, 7: 0}
     run = run_task(MANY_KINDS, *processes, accounts=accounts, until={"requests": 300, "names": 9})
-    assert run.check == "passed, but stock was not checked"
+    assert run.check == "passed, but the stock ann was not checked; add it to `stocks`"
     assert run.requests["reserve (insufficient)"]
 
 
@@ -146,7 +146,7 @@ def test_loss_is_found_while_many_reservations_expire(run_once):
 def test_total_is_exact_while_the_last_reservations_expire(run_with_buyer, user, spread):
     """Several readers run at once, so that the last reservation expires at different points of a reading."""
     totals = run_with_buyer(f"""
-from redislock.locust._check import _read_total
+from redislock.locust._totals import read_total
 
 client = redislock.Client()
 client.init({user!r}, 100_000)
@@ -155,9 +155,9 @@ for n in range(2500):
     client.reserve({user!r}, 1 + n % 5, n, hold=max(0.001, end - {spread} * n / 2500 - time.monotonic()))
 
 def read_until_all_have_expired():
-    totals = [_read_total(client, {user!r})]
+    totals = [read_total(client, {user!r})]
     while client.balance({user!r}) < 100_000:
-        totals.append(_read_total(client, {user!r}))
+        totals.append(read_total(client, {user!r}))
     return totals
 
 readers = [gevent.spawn_later(n / 50, read_until_all_have_expired) for n in range(8)]
@@ -168,7 +168,7 @@ print(json.dumps([total for reader in readers for total in reader.get()]))
 
 def test_total_is_exact_if_each_reading_misses_the_same_amount(run_with_buyer, user):
     total = run_with_buyer(f"""
-from redislock.locust._check import _read_total
+from redislock.locust._totals import read_total
 
 class SlowReader(redislock.Client):
     def reservations(self, user, **options):
@@ -183,14 +183,15 @@ client = SlowReader()
 client.init({user!r}, 100_000)
 for n, hold in enumerate([600] * 1100 + [0.3, 0.6, 0.9]):
     client.reserve({user!r}, 3, n, hold=hold)
-print(_read_total(client, {user!r}))
+print(read_total(client, {user!r}))
 """)
     assert total == 100_000
 
 
 # `Reader` makes a call after each reading of the reservations. Its `timeout` applies only to these readings.
 READ_TOTAL = """
-from redislock.locust._check import ConsistencyError, _read_total
+from redislock.locust._classes import ConsistencyError
+from redislock.locust._totals import read_total
 
 class Reader(redislock.Client):
     readings = 0
@@ -206,7 +207,7 @@ client.init({user!r}, 100_000)
 for n in range(2100):
     client.reserve({user!r}, 3, n, hold=600)
 try:
-    print(_read_total(client, {user!r}))
+    print(read_total(client, {user!r}))
 except ConsistencyError:
     print("null")
 """

@@ -79,7 +79,7 @@ def test_in_the_last_five_seconds_only_reads_releases_and_ends_of_reservations_a
         UNTIL_THE_STOP, "--stop-timeout", "5", *processes, more=STOPPING, users=4, until={"requests": 12}
     )
     assert run.requests == {"lock": 4, "reserve": 8, "extend": 4, "balance": 4, "confirm": 4, "cancel": 4}
-    assert run.check == "passed, but stock was not checked"
+    assert run.check == "passed, but the stock mug was not checked; add it to `stocks`"
     with redislock.Client(own_server.url, prefix=user) as client:
         assert client.balance("ann") == START - 4 * 5
         assert not [lock for lock in client.locks() if lock.holders]
@@ -218,7 +218,7 @@ def trace(frame, *_):
         return trace
 
 gc.disable()  # otherwise, a finalizer could be interrupted instead
-accounts = run_of(self.environment).accounts
+budgets = run_of(self.environment).budgets
 for line in itertools.count():
     lines = itertools.count()
     sys.settrace(trace)
@@ -229,9 +229,9 @@ for line in itertools.count():
         pass
     finally:
         sys.settrace(None)
-    assert accounts.check(run_of(self.environment).records), line
+    assert budgets.check(run_of(self.environment).records), line
     run_of(self.environment).start()  # so that earlier unknown calls hide nothing
-    accounts = run_of(self.environment).accounts
+    budgets = run_of(self.environment).budgets
 assert line > 50
 gevent.spawn(self.environment.runner.quit)
 raise gevent.GreenletExit
@@ -247,7 +247,7 @@ def test_records_are_right_after_ctrl_c_at_any_line(run_task):
 # The signal arrives while a method waits, as if for a slow server.
 SIGNAL_DURING = """
 from locust.runners import Runner
-from redislock.locust._check import Accounts
+from redislock.locust._check import CheckedBudgets
 
 original = {method}
 
@@ -262,7 +262,7 @@ def send_signal(*arguments):
 
 
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
-@pytest.mark.parametrize("method", ["Runner.cpu_log_warning", "Accounts.check"])
+@pytest.mark.parametrize("method", ["Runner.cpu_log_warning", "CheckedBudgets.check"])
 def test_lost_money_is_reported_after_a_signal_during_the_stop(run_task, method, name):
     """Locust calls the first method just before the event `test_stop`."""
     more = SIGNAL_DURING.format(method=method, name=name, seconds=0.2)
@@ -272,5 +272,5 @@ def test_lost_money_is_reported_after_a_signal_during_the_stop(run_task, method,
 @in_one_and_two_processes
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
 def test_run_fails_after_a_signal_during_the_creation_of_the_accounts(run_task, processes, name):
-    more = SIGNAL_DURING.format(method="Accounts._create", name=name, seconds=600)
+    more = SIGNAL_DURING.format(method="CheckedBudgets._create", name=name, seconds=600)
     assert re.match("not possible: .* ended before", run_task(WITHDRAW, *processes, more=more, code=1).check)

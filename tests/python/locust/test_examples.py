@@ -51,6 +51,16 @@ def test_users_of_the_guide_lose_no_money(server, user, name, method):
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize(
+    ("strategy", "code", "check"), [("lua", 0, "passed"), ("naive", 1, r"seat: sold \d+ of 10")]
+)
+def test_user_of_the_guide_sells_ten_seats(server, user, strategy, code, check):
+    source = snippet_with("class TicketBuyer(").replace("lua", strategy)
+    run = run_locust(file=None, source=source, code=code, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
+    assert re.fullmatch(check, run.check)
+
+
+@pytest.mark.ci
 def test_user_of_the_guide_compares_the_strategies(server, user):
     source, until = snippet_with("class ComparingBuyer("), {"successful_names": 3}
     run = run_locust(file=None, source=source, until=until, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)

@@ -44,15 +44,16 @@ def test_table_and_chart_divide_by_the_time_of_the_turns(start, workers):
         assert [int(rates[name]), median(points)] == pytest.approx([40, 40], rel=0.2)
 
 
-def test_parts_of_turns_count_by_their_length(run_with_buyer):
-    header, *rows = run_with_buyer("""
+@pytest.mark.parametrize("method", ["withdraw", "stock_order"])
+def test_parts_of_turns_count_by_their_length(run_with_buyer, method):
+    header, *rows = run_with_buyer(f"""
 from redislock.locust._results import Results
 
 results = Results(environment)
 results.strategies = ["a", "b", "c"]
 start_of_a = 3 * (time.time() // 3 + 1)
 environment.stats.total.start_time, results.stopped_at = start_of_a + 0.25, start_of_a + 4.5
-for name in ("read", "withdraw_a", "withdraw_b", "withdraw_c") * 1000:
+for name in ("read", "{method}_a", "{method}_b", "{method}_c") * 1000:
     environment.stats.log_request("redislock", name, 1, 0)
 print(json.dumps(results.table()))
 """)

@@ -10,8 +10,9 @@ pytestmark = needs_locust
 
 NO_CALL = "not possible: no call of self.client succeeded"
 NO_PAYMENT = "passed, but no payment or deposit was checked"
-NO_STOCK = "passed, but stock was not checked"
-NEITHER = f"{NO_PAYMENT}, and stock was not checked"
+MUG = "the stock mug was not checked; add it to `stocks`"
+NO_STOCK = f"passed, but {MUG}"
+NEITHER = f"{NO_PAYMENT}, and {MUG}"
 
 # Ends the run after 20 tasks in one process, even if they make no request.
 END_AFTER_TASKS = """
@@ -119,12 +120,12 @@ ORDER = "self.client.stock('mug').order(1, uuid.uuid4().hex, strategy='naive')"
         (f"{ORDER}; self.client.withdraw('ann', 3)", NO_STOCK),
         (
             f"{ORDER}; self.client.withdraw('ann', 3); self.client.deposit('shop', 3)",
-            "passed, but used accounts like shop were not checked, and stock was not checked",
+            f"passed, but used accounts like shop were not checked, and {MUG}",
         ),
     ],
     ids=["no payment", "payment", "other account"],
 )
-def test_stock_is_not_checked(run_task, client, processes, task, check):
+def test_undeclared_stock_is_only_named(run_task, client, processes, task, check):
     client.stock("mug").create(10)
     client.create("shop", 0)
     assert run_task(task, *processes).check == check

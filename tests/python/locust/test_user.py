@@ -127,7 +127,13 @@ print(json.dumps([event["name"] for event in events]))
             "stock_level",
             "stock_level (missing)",
         ),
-        *("stock_order (lock_busy)", "stock_reserve (insufficient)", "expire", "expires_at", "stock_delete"),
+        *(
+            "stock_order_lock (lock_busy)",
+            "stock_reserve (insufficient)",
+            "expire",
+            "expires_at",
+            "stock_delete",
+        ),
     ]
 
 

@@ -100,11 +100,11 @@ def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("name", ["locustfile.py", "bank.py"])
+@pytest.mark.parametrize("name", ["locustfile.py", "bank.py", "sale.py"])
 @pytest.mark.usefixtures("locust_processes")
 @needs_locust
 def test_shipped_load_tests_write_no_entry(own_server, raw, name):
-    until = False if name == "bank.py" else {"requests": 50}  # the bank ends by itself
+    until = {"requests": 50} if name == "locustfile.py" else False  # the others end by themselves
     run_locust(file=name, users=16, until=until, REDISLOCK_URL=f"{own_server.url}?change_stream=yes")
     assert raw.keys("*:balance")
     assert not raw.exists(STREAM)

@@ -1,0 +1,86 @@
+"""How the records and the consistency check name accounts and stocks. Quotas are not checked."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple
+
+from redislock import BudgetName
+from redislock._base.text import enum_value
+
+type Kind = Literal["account", "stock"]
+type Cause = Literal["payment", "delivery", "loss"]
+
+KINDS: Final[tuple[Kind, ...]] = ("account", "stock")
+
+
+class Budget(NamedTuple):
+    """An account or a stock. Both can have the same name."""
+
+    kind: Kind
+    name: str
+
+    @property
+    def argument(self) -> Any:
+        """What stands for the budget in the methods of a client."""
+        return self.name if self.kind == "account" else BudgetName(self.name, self.kind)
+
+    def flow(self, cause: Cause = "payment") -> Flow:
+        """Return the budget's changes with this cause."""
+        return Flow(self.kind, self.name, cause)
+
+    def __str__(self) -> str:
+        return f"the {self.kind} {self.name}"
+
+
+class Flow(NamedTuple):
+    """The changes of a budget that have one cause. The records have one sum for each flow."""
+
+    kind: Kind
+    name: str
+    cause: Cause
+    """Of a stock, ``payment`` means sales and their refunds, and ``loss`` a negative `add`. An account has
+    only payments."""
+
+    @property
+    def budget(self) -> Budget:
+        """The account or stock."""
+        return Budget(self.kind, self.name)
+
+
+def name_first(budgets: Sequence[Budget]) -> str:
+    """Return a text like ``the stock seat (and 2 more)``."""
+    return f"{budgets[0]} (and {len(budgets) - 1:,} more)" if len(budgets) > 1 else str(budgets[0])
+
+
+def to_budget(argument: Any) -> Budget | None:
+    """Return the account or stock that a call names, or None for a quota."""
+    if isinstance(argument, BudgetName):
+        return Budget("stock", argument.name) if argument.kind == "stock" else None
+    return Budget("account", argument if type(argument) is str else str(enum_value(argument)))
+
+
+def to_flows(request: str, amounts: Mapping[Any, int], factor: int = 1) -> dict[Flow, int]:
+    """Return the amounts of the request with this name, times `factor`, without those of quotas."""
+    return {
+        budget.flow(_cause_of(request, budget, amount * factor)): amount * factor
+        for argument, amount in amounts.items()
+        if (budget := to_budget(argument))
+    }
+
+
+def _cause_of(request: str, budget: Budget, change: int) -> Cause:
+    if budget.kind == "account" or request == "refund":
+        return "payment"
+    if change > 0:
+        return "delivery"
+    return "loss" if request == "stock_add" else "payment"
+
+
+def only_stocks(arguments: Iterable[Any]) -> tuple[str, ...]:
+    """Return the names of the stocks among the budgets of a call, or none if there is also an account."""
+    names = []
+    for argument in arguments:
+        if not isinstance(argument, BudgetName):
+            return ()
+        if argument.kind == "stock":
+            names.append(argument.name)
+    return tuple(names)
