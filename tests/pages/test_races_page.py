@@ -38,6 +38,12 @@ def test_correct_program_passes(race, names, name):
     names[name](race)
 
 
+@pytest.mark.ci
+def test_repeated_webhook_passes_without_the_option(race, names):
+    exec(CODE.replace(", repeat=True", ""), names)
+    names["test_repeated_webhook"](race)
+
+
 def test_blocks_of_readme_run_in_files_of_their_own(tmp_path):
     section = (TOP / "README.md").read_text(encoding="utf-8").split("\n## pytest\n")[1]
     code, report, corrected = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:3]

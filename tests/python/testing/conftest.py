@@ -29,7 +29,7 @@ def run_suite(tmp_path, server):
 @pytest.fixture
 def shared_connection(monkeypatch):
     """Let the callers of `race` share a client's connection, as they do if it is in another process."""
-    monkeypatch.setattr("redislock.testing._race.race.separate_connections", contextlib.nullcontext)
+    monkeypatch.setattr("redislock.testing._race.runner.separate_connections", contextlib.nullcontext)
 
 
 @pytest.fixture

@@ -230,6 +230,7 @@ def test_invalid_arguments_are_named(race):
         ([print, print], {"faults": iter(["crash"])}, ValueError, "faults must be a list"),
         ([print, print], {"faults": None}, ValueError, "faults must be a list"),
         ([print, print], {"order": "ABC"}, ValueError, "order must consist of the letters AB"),
+        ([print, print], {"repeat": 3}, TypeError, "repeat must be True or False"),
         ([print, print], {"depth": 1.5}, TypeError, "depth must be an int"),
         ([print, print], {"max_runs": 0}, ValueError, "max_runs must be from 1"),
         ([print, print], {"timeout": 0}, ValueError, "timeout must be a number of seconds above 0"),

@@ -13,6 +13,7 @@ import pytest
 import redis
 import redis.asyncio
 from redis.backoff import NoBackoff
+from shared.clients.blocking import Blocking, finish
 from shared.processes.programs import start_python
 
 import redislock
@@ -21,26 +22,6 @@ import redislock.asyncio
 LONG = 60  # the timeout of runs that must end
 SELL = "if tonumber(redis.call('GET', KEYS[1])) < 1 then return -1 end return redis.call('DECR', KEYS[1])"
 NOT_SERIAL = "no serial order gives these results and data"
-
-
-class Blocking:
-    """Gives redis-py's blocking client the interface of its asyncio client, so programs exist once."""
-
-    def __init__(self, client):
-        self._client = client
-
-    def __getattr__(self, name):
-        async def call(*arguments, **options):
-            return getattr(self._client, name)(*arguments, **options)
-
-        return call
-
-
-def finish(coroutine):
-    """Run a coroutine that never suspends, without an event loop."""
-    with pytest.raises(StopIteration) as end:
-        coroutine.send(None)
-    return end.value.value
 
 
 @pytest.fixture(params=["blocking", pytest.param("asyncio", marks=pytest.mark.ci)])

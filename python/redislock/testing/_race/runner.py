@@ -1,0 +1,65 @@
+"""Resets the data before each run. With `repeat=True`, it also calls a caller again after its fault."""
+
+import dataclasses
+import gc
+import re
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from redislock._servers.proxy import Proxy
+from redislock.testing._race.connections import separate_connections
+from redislock.testing._race.database import Database
+from redislock.testing._race.model import Entry, Plan, Run
+from redislock.testing._race.scheduler import Baseline, Scheduler
+from redislock.testing._race.statements import Statements
+
+__tracebackhide__ = True  # pytest shows the report without these frames
+
+# See "Records" in protocols.md.
+_RESERVATION_TOKEN: Final = re.compile(r"^(status=\w+ state=\w+ operation=reserve .*?) token=[0-9a-f]{16}\b")
+
+
+@dataclasses.dataclass(frozen=True)
+class Runner:
+    """Makes the runs of one search. `repeat` and `timeout` are the options of `Race`."""
+
+    functions: Mapping[str, Callable[[], object]]
+    setup: Callable[[], object] | None
+    proxy: Proxy
+    database: Database
+    sql: Statements
+    repeat: bool
+    timeout: float
+
+    def run(self, names: str, plan: Plan, baseline: Baseline) -> Run:
+        """Reset the data, and run the callers with these names."""
+        gc.collect(0)  # the objects of the last run
+        self.database.flush()
+        self.sql.restore()
+        if self.setup:
+            self.setup()
+        self.sql.begin_run()
+        return self._schedule(names, plan, baseline)
+
+    def repeat_victim(self, run: Run, waiters: str) -> None:
+        """Let the locks of the last run expire, call its victim alone, and add this call to the run."""
+        gc.collect(0)  # an object of the first call can hold a lock on rows
+        if run.locks:
+            self.database.delete(run.locks)
+        run.add_repetition(self._schedule(run.victim, (), Baseline(waiters=waiters)))
+
+    def _schedule(self, names: str, plan: Plan, baseline: Baseline) -> Run:
+        scheduler = Scheduler(
+            self.proxy, self.database, self.sql, baseline, self.timeout, crashes_at_end=self.repeat
+        )
+        with separate_connections(self.proxy.port):
+            run = scheduler.execute({name: self.functions[name] for name in names}, plan)
+        _ = [outcome.text for outcome in run.outcomes.values()]  # a repr can read data that change later
+        if self.repeat:
+            run.data = list(map(_without_reservation_token, run.data))
+        return run
+
+
+def _without_reservation_token(entry: Entry) -> Entry:
+    """A repeated `reserve` removes the token from redislock's record, which is no change of the user's."""
+    return entry._replace(value=_RESERVATION_TOKEN.sub(r"\1", entry.value))
