@@ -3,7 +3,7 @@
 The payment provider reports payments and refunds with webhooks, which can arrive late, more than once, and in
 any order. docs/how-to/shop.md explains each step.
 
-The shop creates the order's id, and stores the items with it. If the browser chooses a key, the id is
+The shop creates the order's id, and stores the cart with it. If the browser chooses a key, the id is
 f"order:{customer}:{key}". Ship once for each row of the table `orders` whose status is "ordered".
 
 Connects to REDISLOCK_URL, else to localhost:6379, where `redislock serve` starts a server. Creates the file
@@ -13,8 +13,9 @@ orders.db in the current directory.
 import sqlite3
 import uuid
 from contextlib import closing
+from typing import NamedTuple
 
-from redislock import Client, Stock
+from redislock import Client, Quota, Stock
 
 TIME_TO_PAY = 15 * 60  # seconds
 
@@ -51,13 +52,43 @@ def stocks_of(items: dict[str, int]) -> dict[Stock, int]:
     return stocks
 
 
-def check_out(order: str, items: dict[str, int]) -> str:
+ITEMS_PER_CUSTOMER = 4
+
+
+class CustomerCart(NamedTuple):
+    customer: str
+    items: dict[str, int]
+    credit: int = 0  # the part of the price that the customer's account pays; the card pays the rest
+
+
+type Cart = dict[str, int] | CustomerCart
+
+
+def budgets_of(cart: Cart) -> dict[Stock | Quota | str, int]:
+    if isinstance(cart, dict):
+        return {**stocks_of(cart)}
+    limit = client.quota(f"items:{cart.customer}", ITEMS_PER_CUSTOMER, per=None)
+    credit = {f"credit:{cart.customer}": cart.credit} if cart.credit else {}
+    return {**stocks_of(cart.items), limit: sum(cart.items.values()), **credit}
+
+
+def explain_refusal(budget: Stock | Quota | str) -> str:
+    match budget:
+        case Stock():
+            return f"{budget.name} is sold out"
+        case Quota():
+            return f"the limit is {budget.limit} for each customer"
+        case _:  # the account has too little, or does not exist
+            return "not enough credit"
+
+
+def check_out(order: str, cart: Cart) -> str:
     """Reserve all items, or none. Ask for the payment only after "please pay".
 
     Create the payment with the idempotency key f"pay:{order}", and stop checking out an id long before the
     provider forgets this key. A changed cart or a cancelled order needs a new id.
     """
-    reservation = client.reserve(stocks_of(items), order, hold=TIME_TO_PAY)
+    reservation = client.reserve(budgets_of(cart), order, hold=TIME_TO_PAY)
     result = reservation.result
     if result.replayed and result.state == "reserved":
         # The customer is back, and needs time to pay. It is the same order, so it ships only once.
@@ -70,13 +101,13 @@ def check_out(order: str, items: dict[str, int]) -> str:
         case "cancelled" | "refunded":
             return result.state
         case None if result.status in ("insufficient", "missing"):
-            return f"{result.refused_by.name} is sold out"
+            return explain_refusal(result.refused_by)
         case _:  # for example, the reservation has expired just before `extend`
             return "try again"
 
 
-def on_paid(order: str, items: dict[str, int]) -> str:
-    state = client.confirm(stocks_of(items), order).state
+def on_paid(order: str, cart: Cart) -> str:
+    state = client.confirm(budgets_of(cart), order).state
     if state == "refunded" or is_returned(order):
         return "refunded"
     if state == "confirmed":  # also after TIME_TO_PAY, if the items were still there
@@ -87,8 +118,8 @@ def on_paid(order: str, items: dict[str, int]) -> str:
     return "unknown order"  # it may have been sold long ago: leave it to a person, and return no money
 
 
-def on_abandoned(order: str, items: dict[str, int]) -> str:
-    match client.cancel(stocks_of(items), order).state:
+def on_abandoned(order: str, cart: Cart) -> str:
+    match client.cancel(budgets_of(cart), order).state:
         case "cancelled" | "expired":
             return "cancelled"
         case "confirmed" | "refunded":  # the customer has paid after all
@@ -97,30 +128,30 @@ def on_abandoned(order: str, items: dict[str, int]) -> str:
             return "unknown order"
 
 
-def on_refunded(order: str, items: dict[str, int], refund_id: str) -> str:
+def on_refunded(order: str, cart: Cart, refund_id: str) -> str:
     """Handle the refund of the whole payment. The customer has the money: never ship or pay here."""
     mark_returned(order)  # first, so that the ticket is invalid even if Redis is down
-    state = client.confirm(stocks_of(items), order).state  # "paid" may not have arrived yet
+    state = client.confirm(budgets_of(cart), order).state  # "paid" may not have arrived yet
     if state is None:
         return "unknown order"
     if state == "confirmed":
-        state = client.refund(stocks_of(items), order, idempotency_key=f"refund:{refund_id}").state
+        state = client.refund(budgets_of(cart), order, idempotency_key=f"refund:{refund_id}").state
     return "refunded" if state in ("refunded", "cancelled") else "ask a person"
 
 
-def on_payment(order: str, items: dict[str, int], event: str, refund_id: str | None = None) -> str:
-    """Handle a webhook. `items` are all items of the order, as the shop has stored them.
+def on_payment(order: str, cart: Cart, event: str, refund_id: str | None = None) -> str:
+    """Handle a webhook. `cart` is the order's whole cart, as the shop has stored it.
 
     After "return the money", call `refund_card` with the key f"return:{order}". If either function raises,
     let the webhook fail, so that the provider repeats it.
     """
     match event:
         case "paid":
-            return on_paid(order, items)
+            return on_paid(order, cart)
         case "abandoned":
-            return on_abandoned(order, items)
+            return on_abandoned(order, cart)
         case "fully refunded" if refund_id:
-            return on_refunded(order, items, refund_id)
+            return on_refunded(order, cart, refund_id)
         case "declined":  # the customer can still pay with another card
             return "ignored"
         case _:  # such as a partial refund, a failed refund or a chargeback
@@ -131,15 +162,15 @@ def refund_card(order: str, key: str) -> None:
     """Refund the payment, with `key` as the provider's idempotency key. Raise unless it is refunded."""
 
 
-def return_order(order: str, items: dict[str, int], return_id: str) -> str:
+def return_order(order: str, cart: Cart, return_id: str) -> str:
     """Return a whole order. Save `return_id` first, and repeat the call after a crash or an exception."""
-    found = client.outcome(stocks_of(items), order)
+    found = client.outcome(budgets_of(cart), order)
     if found is None or found.state not in ("confirmed", "refunded"):
         return "missing"
     mark_returned(order)  # before `refund`, because others can then buy the goods
     key = f"goods-return:{order}:{return_id}"
-    result = client.refund(stocks_of(items), order, idempotency_key=key)
-    if result.status in ("ok", "partial"):  # partial: an item's stock was deleted
+    result = client.refund(budgets_of(cart), order, idempotency_key=key)
+    if result.status in ("ok", "partial"):  # partial: a stock or the account was deleted
         refund_card(order, key)
     return result.status
 
@@ -159,6 +190,13 @@ def main() -> None:
         else:
             print(items, answer)
     print(client.stock("tee").level(), "tees left")
+
+    customer = f"customer-{uuid.uuid4()}"
+    client.stock("seat").set(100)
+    client.create(f"credit:{customer}", 500)
+    for seats, credit in ((3, 300), (2, 0), (1, 300), (1, 200)):
+        cart = CustomerCart(customer, {"seat": seats}, credit)
+        print(cart.items, f"with {credit} credit:", check_out(f"order-{uuid.uuid4()}", cart))
 
 
 if __name__ == "__main__":

@@ -2,10 +2,12 @@
 
 import ast
 import re
+import shutil
 import uuid
 
 import pytest
 from shared.examples.recipes import DAY, TOP, section
+from shared.processes.nested_pytest import run_pytest
 
 from redislock import Client, Reservation
 
@@ -24,6 +26,7 @@ def levels(shop):
 
 
 EXAMPLE = (TOP / "examples" / "cart.py").read_text(encoding="utf-8")
+EXAMPLE_TESTS = (TOP / "examples" / "test_cart.py").read_text(encoding="utf-8")
 ITEMS = {"tee": 2, "cap": 1}
 
 
@@ -132,6 +135,88 @@ def test_webhook_cannot_succeed_after_the_money_was_returned(recipes, shop, chec
     assert check_out() == "cancelled"
     assert webhook() == "return the money"
     assert levels(shop) == (3, 1)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("test", re.findall(r"(?m)^def (test_\w+)", EXAMPLE_TESTS))
+def test_example_runs_the_handlers_under_race(tmp_path, test):
+    pytest.importorskip("psycopg")
+    for name in ("cart.py", "test_cart.py"):
+        shutil.copy(TOP / "examples" / name, tmp_path)
+    run_pytest(f"test_cart.py::{test}", cwd=tmp_path).assert_outcomes(passed=1)
+
+
+# --- a limit and credit -----------------------------------------------------------------------------
+
+
+@pytest.fixture
+def cart_of(shop, cart):
+    """Provide a function that returns a customer's cart. There are 100 of each item, and Ann has credit."""
+    shop.stock("tee").set(100)
+    shop.stock("cap").set(100)
+    shop.create("credit:ann", 500)
+    return lambda items, credit=0, customer="ann": cart["CustomerCart"](customer, items, credit)
+
+
+def left_for_ann(shop):
+    return *levels(shop), shop.quota("items:ann", 4, per=None).peek().remaining, shop.balance("credit:ann")
+
+
+def test_each_refusal_has_its_reason_and_reserves_nothing(shop, cart, cart_of):
+    check_out = cart["check_out"]
+    assert check_out("first", cart_of(ITEMS, 300)) == "please pay"
+    assert check_out("second", cart_of({"cap": 2})) == "the limit is 4 for each customer"
+    assert check_out("second", cart_of({"cap": 1}, 201)) == "not enough credit"
+    assert check_out("second", cart_of({"cap": 1}, 1, "without an account")) == "not enough credit"
+    assert check_out("second", cart_of({"mug": 1}, 200)) == "mug is sold out"
+    assert left_for_ann(shop) == (98, 99, 1, 200)
+    assert check_out("second", cart_of({"cap": 4}, 0, "without an account")) == "please pay"
+
+
+def test_limit_of_a_buyer_is_not_reported_as_sold_out(shop, cart):
+    tees = shop.stock("tee")
+    refusal = shop.reserve({tees: 2, tees.limit("ann", 1): 2}, "order").result
+    assert cart["explain_refusal"](refusal.refused_by) == "the limit is 1 for each customer"
+
+
+@pytest.mark.parametrize(
+    ("events", "answer", "left"),
+    [
+        (["paid"], "ordered", (98, 99, 1, 200)),
+        (["abandoned"], "cancelled", (100, 100, 4, 500)),
+        (["paid", "fully refunded"], "refunded", (100, 100, 4, 500)),
+        ([], None, (100, 100, 4, 500)),
+    ],
+)
+def test_limit_and_credit_follow_the_order(recipes, shop, cart, cart_of, events, answer, left):
+    cart["check_out"]("order", cart_of(ITEMS, 300))
+    answers = [cart["on_payment"]("order", cart_of(ITEMS, 300), event, "refund-1") for event in events * 2]
+    recipes.pass_time(3600)
+    assert ([None, *answers][-1], left_for_ann(shop)) == (answer, left)
+
+
+def test_late_payment_is_returned_if_the_credit_was_spent(recipes, shop, cart, cart_of):
+    cart["check_out"]("order", cart_of(ITEMS, 300))
+    recipes.pass_time(3600)
+    assert shop.withdraw("credit:ann", 400)
+    assert cart["on_paid"]("order", cart_of(ITEMS, 300)) == "return the money"
+    assert left_for_ann(shop) == (100, 100, 4, 100)
+
+
+def test_partial_refund_frees_the_quota_only_if_it_names_it(shop, cart, cart_of):
+    order, tees, limit = cart_of(ITEMS, 300), shop.stock("tee"), shop.quota("items:ann", 4, per=None)
+    assert (cart["check_out"]("order", order), cart["on_paid"]("order", order)) == ("please pay", "ordered")
+    assert shop.refund(tees, "order", {tees: 1}, idempotency_key="first")
+    assert left_for_ann(shop) == (99, 99, 1, 200)
+    assert shop.refund(tees, "order", {tees: 1, limit: 1}, idempotency_key="second")
+    assert left_for_ann(shop) == (100, 99, 2, 200)
+    assert (cart["return_order"]("order", order, "rest"), left_for_ann(shop)) == ("ok", (100, 100, 4, 500))
+
+
+def test_negative_credit_is_refused(shop, cart, cart_of):
+    with pytest.raises(ValueError, match="amount"):
+        cart["check_out"]("order", cart_of(ITEMS, -300))
+    assert left_for_ann(shop) == (100, 100, 4, 500)
 
 
 # --- the provider's refund event --------------------------------------------------------------------

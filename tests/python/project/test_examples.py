@@ -27,6 +27,10 @@ PROGRAMS = {
     "cart.py": (
         r"\{'tee': 1, 'cap': 1\} ignored ordered ordered\n\{'cap': 1, 'tee': 1\} cap is sold out\n"
         r"\{'tee': 2\} cancelled cancelled\n2 tees left\n"
+        r"\{'seat': 3\} with 300 credit: please pay\n"
+        r"\{'seat': 2\} with 0 credit: the limit is 4 for each customer\n"
+        r"\{'seat': 1\} with 300 credit: not enough credit\n"
+        r"\{'seat': 1\} with 200 credit: please pay\n"
     ),
     "monthly_quota.py": (
         r"free: sent, 2 left\nfree: sent, 1 left\nfree: sent, 0 left\n"
@@ -51,7 +55,8 @@ def test_every_example_is_tested():
     # test_concurrent_examples.py tests the gateway, and client/test_otel.py tests prometheus_metrics.py.
     # test_deploy_commands.py tests bank_app.py.
     others = {"demo_app.py", "fastapi_app.py", "metering_gateway.py", "prometheus_metrics.py"}
-    others |= {"bank_app.py"}
+    # pages/test_order_recipes.py runs test_cart.py.
+    others |= {"bank_app.py", "test_cart.py"}
     assert {each.name for each in EXAMPLES.glob("*.py")} == {*PROGRAMS, *SUITES, *others}
 
 
