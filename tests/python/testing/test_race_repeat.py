@@ -362,6 +362,19 @@ def test_repetition_may_raise_only_as_in_the_order_that_gives_the_data(handlers,
     assert events_of(report_of(forgetful, order="AAAAAA!"))[-1] == "A  raised LookupError()"
 
 
+def test_keys_with_an_expiry_also_count_if_the_repetition_raises(race):
+    with redis.Redis.from_url(race.url) as r:
+
+        def apply():
+            if r.get("closed"):
+                if r.set("refused", 1, nx=True):
+                    r.set("notice", "sent", ex=600)
+                raise LookupError
+
+        with pytest.raises(AssertionError, match=NOT_SERIAL):
+            race(lambda: r.set("closed", 1), apply, repeat=True, order="AABBBB!", timeout=LONG)
+
+
 async def accept_all(*_):
     pass
 
