@@ -194,9 +194,10 @@ engine::removes<budget_receipt> refund(engine::context& ctx, const settings& set
 }
 
 engine::finishes<budget_receipt> cancel(engine::context& ctx, const settings& settings,
-                                        const request& request) {
+                                        const request& request, const std::string& own_token) {
     ctx.keeps_waiting = true;
     call cancelling = reservation_call(scripts::cancel, settings, request);
+    if (!own_token.empty()) add_field(cancelling.options, "own_token", own_token);
     if (request.token.empty()) add_requested(cancelling.options, request);  // a token names it exactly
     return call_stored(ctx, settings, request, std::move(cancelling));
 }

@@ -51,8 +51,9 @@ engine::removes<budget_receipt> refund(engine::context& ctx, const settings& set
                                        const charges& refunds, const std::string& key);
 
 /// Returns what is reserved; with a token, only what this call has reserved. Status: ok, missing or overflow.
+/// `own_token` is empty, or protects only the reservations of other calls; see cancel.lua.
 engine::finishes<budget_receipt> cancel(engine::context& ctx, const settings& settings,
-                                        const request& request);
+                                        const request& request, const std::string& own_token);
 
 /// Lets a reservation last for at least `request.hold` from now. Status: ok or missing.
 engine::finishes<budget_receipt> extend(engine::context& ctx, const settings& settings,

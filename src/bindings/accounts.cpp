@@ -307,7 +307,9 @@ void define_requests_for_budgets(factory_class<accounts_factory, 0>& type) {
              "idempotency_key"_a, timeout, overrides,
              "Give back `amount` of a charge, by default all that is left.")
         .def("cancel", &accounts_factory::cancel, "budgets"_a, "request_id"_a, "token"_a = "", timeout,
-             "Return what is reserved; with a token, only what this call of `reserve` has reserved.")
+             "own_token"_a = "",
+             "Return what is reserved; with `token`, only what this call of `reserve` has reserved.\n"
+             "With `own_token`, also a shared reservation and any order.")
         .def("extend", &accounts_factory::extend, "budgets"_a, "request_id"_a, "hold"_a, timeout,
              "Let a reservation last for at least `hold` seconds from now.")
         .def("outcome", &accounts_factory::outcome, "budgets"_a, "request_id"_a, timeout,

@@ -93,10 +93,10 @@ public:
     }
 
     py::tuple cancel(const py::object& budgets, const py::object& id, std::string token,
-                     const py::object& timeout) const {
+                     const py::object& timeout, std::string own_token) const {
         auto passed = to_stored_request(budgets, id);
         passed.request.token = std::move(token);
-        return make_request(timeout, accounts::cancel, settings_, std::move(passed));
+        return make_request(timeout, accounts::cancel, settings_, std::move(passed), std::move(own_token));
     }
 
     py::tuple extend(const py::object& budgets, const py::object& id, const py::object& hold,

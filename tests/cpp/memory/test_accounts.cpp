@@ -52,7 +52,8 @@ public:
     std::string cancel(const std::string& id) {
         auto request = request_of(ann, 0, id);  // without a token, it cancels whatever has this id
         request.budgets.front().amount.reset();
-        return run([&](auto& ctx) { return accounts::cancel(ctx, ann.rules, request); });
+        const std::string no_token;
+        return run([&](auto& ctx) { return accounts::cancel(ctx, ann.rules, request, no_token); });
     }
     std::string move(amount change_of_ann, amount change_of_bob, const std::string& id = {}) {
         auto request = request_of(ann, change_of_ann, id);

@@ -134,3 +134,56 @@ def test_expired_reservation_cannot_be_confirmed_after_it_was_cancelled(client, 
             == "cancelled"
         )
         assert client.balance(user) == 100
+
+
+# ---- A worker that has stalled cancels after another call has reserved its id again
+
+
+def reserve_and_stall(client, budget, amount):
+    stalled = client.reserve(budget, amount, "job", hold=0.001)
+    time.sleep(0.003)
+    return stalled
+
+
+@pytest.mark.parametrize("budget", ["account", "tuple", "quota"])
+def test_late_cancel_keeps_the_reservation_of_another_call(client, user, user_has_100, budget):
+    quota = client.quota(f"{user}-quota", 100, per=None)
+    budget = {"account": user, "tuple": (quota, user), "quota": quota}[budget]
+    stalled = reserve_and_stall(client, budget, 30)
+    working = client.reserve(budget, 30, "job", hold=600)
+    for _ in range(2):
+        result = stalled.cancel()
+        assert (result.status, result.state) == ("missing", "reserved")
+    assert working.confirm().balance in (70, 170)
+    assert client.outcome(budget, "job").state == "confirmed"
+
+
+def test_cancel_after_a_refusal_keeps_the_reservation_of_another_call(client, user, user_has_100):
+    refused = client.reserve(user, 130, "job")
+    working = client.reserve(user, 30, "job", hold=600)
+    assert refused.cancel().status == "missing"
+    assert working.cancel().balance == 100
+
+
+def test_any_cancel_ends_a_shared_reservation(client, user, user_has_100):
+    stalled = reserve_and_stall(client, user, 30)
+    client.reserve(user, 30, "job", hold=600)
+    assert client.reserve(user, 30, "job").replayed
+    assert stalled.cancel().balance == 100
+
+
+def test_repetition_cancels_whatever_has_its_id(client, user, user_has_100):
+    first = client.reserve(user, 30, "job", hold=600)
+    repetition = client.reserve(user, 30, "job")
+    assert first.cancel()
+    assert client.reserve(user, 20, "job", hold=600)
+    assert repetition.cancel().balance == 100
+
+
+def test_late_cancel_ends_an_order(client, user):
+    stock = client.stock(user)
+    stock.set(10)
+    stalled = reserve_and_stall(client, stock, 3)
+    working = client.reserve(stock, 3, "job", hold=600)
+    assert stalled.cancel().balance == 10
+    assert working.confirm().status == "missing"

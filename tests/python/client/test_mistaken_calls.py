@@ -63,9 +63,12 @@ def test_cancel_of_a_lower_amount_does_not_cancel_the_reservation(shop):
 def test_reservation_and_its_block_cancel_without_amounts(shop):
     with shop.reserve({"ann": 5}, "r", hold=0.001) as first:
         time.sleep(0.003)
-        assert shop.reserve({"ann": 9}, "r", hold=600)
+        second = shop.reserve({"ann": 9}, "r", hold=600)
     assert shop.balance("ann") == 91
+    assert first.cancel().status == "missing"
+    assert shop.reserve({"ann": 9}, "r", hold=600).replayed  # now any object can cancel it
     assert first.cancel().balance == 100
+    assert second.cancel().state == "cancelled"
 
 
 @pytest.mark.parametrize("method", ["move", "reserve"])
