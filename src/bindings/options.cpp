@@ -276,7 +276,8 @@ void register_options(py::module_& m) {
             "Whether the URL names a cluster.")
         .def_property_readonly("allow_eviction",
                                [](const client_options& self) { return self.server.allow_eviction; })
-        .def_property_readonly("acks", [](const client_options& self) { return self.server.acks; })
+        .def_property_readonly("acks",
+                               [](const client_options& self) { return self.server.acks.value_or(0); })
         .def("statistics", &read_statistics, "Return what `Statistics` contains, as a dict.")
         .def("reset_statistics", &reset_statistics, "Begin at 0, in a forked child.")
         .def("__repr__",

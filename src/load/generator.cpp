@@ -123,7 +123,7 @@ engine::task<result<done>> generator::run_user(engine::context& ctx, generator& 
         }
         if (!run.begin_withdrawal(user)) break;
         user.withdrawal_ctx.begin(run.settings_.timeout, engine::intent::begin,
-                                  run.reactor_->server().default_acks());
+                                  run.reactor_->server().default_acks().value_or(0));
         const auto withdraw = accounts::function_of(run.settings_.strategy);
         auto outcome = co_await withdraw(user.withdrawal_ctx, run.settings_.rules, user.change);
         const auto settled_outcome = accounts::settle(user.withdrawal_ctx, std::move(outcome));

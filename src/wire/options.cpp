@@ -112,7 +112,7 @@ result<done> set_acks(options& settings, std::string_view /*name*/, std::string_
     if (text != "0" && settings.scheme == scheme::memory)
         return configuration_error("acks must be 0 with memory://, which has no replicas");
     return set_integer(
-        settings.acks, text, 0, max_acks,
+        settings.acks.emplace(), text, 0, max_acks,
         "acks must be the number of replicas that have to acknowledge a change, from 0 to 100");
 }
 

@@ -69,9 +69,10 @@ struct options {
     nanos timeout = 5 * second;          ///< total, per operation
     nanos connect_timeout = 0;           ///< per connection attempt; 0: same as timeout
     std::uint32_t max_connections = 64;  ///< exclusive connections, for WATCH
-    std::uint32_t acks = 0;              ///< replicas that must acknowledge each change
-    nanos acks_timeout = 1 * second;     ///< how long to wait for them
-    bool fail_fast = false;              ///< see `engine::request_wait::fail_if_down`
+    /// How many replicas must acknowledge each change. No value counts as 0, except for `health`.
+    std::optional<std::uint32_t> acks;
+    nanos acks_timeout = 1 * second;  ///< how long to wait for them
+    bool fail_fast = false;           ///< see `engine::request_wait::fail_if_down`
     tls_options tls;
     std::shared_ptr<tls_context> shared_tls;  ///< of all event loops of a client; null: each has its own
 

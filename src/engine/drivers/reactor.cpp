@@ -61,7 +61,7 @@ void reactor::submit(std::shared_ptr<operation> operation) {
     running_.push_back(std::move(operation));
     if (op.is_guest) ++guests_;
     context& ctx = op.context_.emplace(loop_, *backend_, *connections_);
-    ctx.begin(op.timeout_, op.intent_, op.acks.value_or(backend_->default_acks()));
+    ctx.begin(op.timeout_, op.intent_, op.acks.value_or(backend_->default_acks().value_or(0)));
     ctx.keeps_waiting = op.keeps_waiting;
     ctx.inbox = inbox_.get();
     op.launch(ctx, loop_.ready(),

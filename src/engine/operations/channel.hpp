@@ -93,8 +93,9 @@ public:
     virtual std::unique_ptr<subscription> subscribe(std::string channel, subscriber& subscriber) = 0;
     /// The maximum number of exclusive channels in use.
     virtual std::uint32_t max_exclusive() const noexcept = 0;
-    /// How many replicas must acknowledge a change, unless the operation has a number of its own.
-    virtual std::uint32_t default_acks() const noexcept { return 0; }
+    /// How many replicas must acknowledge a change, unless the operation has a number of its own. No value
+    /// if the user has given none.
+    virtual std::optional<std::uint32_t> default_acks() const noexcept { return std::nullopt; }
     /// How long to wait for the replicas' acknowledgements.
     virtual nanos acks_timeout() const noexcept { return second; }
     virtual std::string name() const = 0;

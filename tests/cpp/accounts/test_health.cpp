@@ -18,9 +18,7 @@ using wire::simple;
 
 class health_call final : public engine::operation_of<health_report> {
 public:
-    explicit health_call(std::uint32_t replicas = 0) : operation_of(5 * second, engine::intent::begin) {
-        acks = replicas;
-    }
+    health_call() : operation_of(5 * second, engine::intent::begin) {}
 
 private:
     engine::task<result<health_report>> body(engine::context& ctx) override { return health(ctx); }
@@ -33,7 +31,8 @@ struct health_test : testing::Test {
     health_report report(const std::string& info, const std::string& save = "",
                          const std::string& full_coverage = "yes",
                          const std::string& min_replicas = "0") const {
-        auto call = reactor.submit<health_call>(acks);
+        reactor.server->acks = acks;
+        auto call = reactor.submit<health_call>();
         for (int ping = 0; ping < 2; ++ping) {
             EXPECT_EQ(reactor.shared().oldest(), "PING");
             reactor.pass((ping + 1) * millisecond);

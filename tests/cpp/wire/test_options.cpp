@@ -371,7 +371,7 @@ TEST(options, destination_contains_what_decides_where_requests_go) {
     const auto destination = parse("redis+sentinel://host:26379/one").destination();
     for (const char* url :
          {"redis+sentinel://host:26379/one?timeout=2", "redis+sentinel://host:26379/one?acks=1",
-          "redis+sentinel://host:26379/one?client_name=x"})
+          "redis+sentinel://host:26379/one?acks=0", "redis+sentinel://host:26379/one?client_name=x"})
         EXPECT_TRUE(parse(url).destination() == destination) << url;
     for (const char* url : {"redis+sentinel://host:26379/two", "redis+sentinel://host:26380/one",
                             "redis+sentinel://host:26379/one/1", "redis+sentinel://bob:pw@host:26379/one"})

@@ -10,6 +10,7 @@ from shared.processes import programs
 from shared.processes.command_line import FAULT, OK, REFUSED, invoke
 from shared.timing.waiting import wait_until
 
+import redislock
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.sentinel import TemporarySentinel
 
@@ -59,7 +60,7 @@ def add_replica(start_server, master, admin):
 
 def test_recommended_servers_get_a_warning_only_while_the_replica_is_down(master, add_replica):
     replica, url = add_replica(), f"{master.url}?acks=1"
-    assert warnings_of(url) == warnings_of(master.url) == []
+    assert warnings_of(url) == warnings_of(f"{master.url}?acks=0") == []
     assert "not checked, because" not in invoke("health", "--url", url).stdout
     assert lacks_replicas(f"{master.url}?acks=2")
     replica.kill()
@@ -98,19 +99,45 @@ def test_silent_replica_does_not_count(master, admin, add_replica):
 def test_acks_need_appendfsync_always(master, admin, add_replica):
     add_replica()
     admin.config_set("appendfsync", "everysec")
-    assert warnings_of(master.url) == []
+    assert warnings_of(f"{master.url}?acks=0") == []
     [warning] = warnings_of(f"{master.url}?acks=1")
     assert "appendfsync is everysec" in warning
 
 
-def test_min_replicas_to_write_is_advised_from_two_replicas(master, admin, add_replica):
-    add_replica()
+def test_master_with_a_replica_needs_a_choice_of_acks(master, add_replica):
     assert warnings_of(master.url) == []
-    add_replica()
+    replica = add_replica()
     [warning] = warnings_of(master.url)
+    assert "set acks=1, or acks=0" in warning
+    assert not any("acks" in warning for warning in warnings_of(replica.url))
+    for acks, warnings in ((None, [warning]), (0, []), (1, [])):
+        with redislock.Client(master.url, acks=acks) as client:
+            assert client.health().warnings == warnings
+
+
+def test_everysec_needs_a_choice_of_acks_even_without_replicas(master, admin):
+    admin.config_set("appendfsync", "everysec")
+    [warning] = warnings_of(master.url)
+    assert "use always, or set acks=0" in warning
+    assert warnings_of(f"{master.url}?acks=0") == []
+
+
+def test_compare_warns_about_acks_only_without_its_option(master, add_replica):
+    add_replica()
+    command = ["compare", "--url", master.url, "--strategies", "lua", "--users", "1", "--warmup", "0"]
+    assert "no acks" in invoke(*command, "--count", "1", code=OK).output
+    assert "no acks" not in invoke(*command, "--count", "1", "--acks", "1", code=OK).output
+
+
+def test_min_replicas_to_write_is_advised_from_two_replicas(master, admin, add_replica):
+    url = f"{master.url}?acks=0"
+    add_replica()
+    assert warnings_of(url) == []
+    add_replica()
+    [warning] = warnings_of(url)
     assert "min-replicas-to-write" in warning
     admin.config_set("min-replicas-to-write", 1)
-    assert warnings_of(master.url) == []
+    assert warnings_of(url) == []
 
 
 def test_backup_does_not_count_as_a_second_replica(master, admin, add_replica, tmp_path):
@@ -119,7 +146,7 @@ def test_backup_does_not_count_as_a_second_replica(master, admin, add_replica, t
     admin.config_set("repl-diskless-sync-delay", 60)  # the backup waits for so long
     programs.start([cli, "-p", str(master.port), "--rdb", str(tmp_path / "backup.rdb")])
     wait_until(lambda: admin.info()["connected_slaves"] == 2)
-    assert warnings_of(master.url) == []
+    assert warnings_of(f"{master.url}?acks=0") == []
 
 
 def test_memory_that_is_nearly_full(master, admin):
