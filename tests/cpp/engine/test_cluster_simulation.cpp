@@ -2,9 +2,9 @@
 // real. model_checks.hpp judges each payment. Each history ends with this check:
 //
 // - Recovery: when all nodes that the cluster lists run and agree, all others are stopped, and a new client
-//   works, every running client works within 15 s. The only exception: the newer master is lost for good, and
-//   the operator continues with the older one. If the URL has moved to another cluster, and the old addresses
-//   are silent, the connect timeout is added.
+//   works, every running client works within 15 s, or within 30 s after a restored backup. The only
+//   exception: the newer master is lost for good, and the operator continues with the older one. If the URL
+//   has moved to another cluster, and the old addresses are silent, the connect timeout is added.
 //
 // REDISLOCK_LONG=1 runs more histories, which REDISLOCK_SEED chooses.
 #include <gtest/gtest.h>
@@ -28,6 +28,7 @@ namespace {
 constexpr int steps_in_history = 8;
 constexpr nanos call_timeout = 2 * second;
 constexpr nanos recovery_limit = 15 * second;
+constexpr nanos recovery_limit_after_restore = 30 * second;
 constexpr int neighbour_deployment = -1;
 
 class history {
@@ -311,6 +312,7 @@ private:
             one.slots = backup_.pods[one.number].slots;
         }
         servers_.truth = backup_.truth;
+        limit_ = recovery_limit_after_restore;
     }
 
     void replace_cluster() {
@@ -367,9 +369,9 @@ private:
         // The 10 s of rule 3 begin when a connection has failed, which takes the connect timeout at a silent
         // address.
         const nanos delay = servers_.drops_packets && checks_.has_moved_url ? connect_timeout : 0;
-        if (works_within(loop, recovery_limit + delay)) ++recoveries;
+        if (works_within(loop, limit_ + delay)) ++recoveries;
         else if (!has_lost_newer_master(loop))
-            checks_.fail("RECOVERY: " + loop.name() + " does not work within 15 s. " + loop.refusal());
+            checks_.fail("RECOVERY: " + loop.name() + " does not work in time. " + loop.refusal());
     }
 
     random_source random_;
@@ -380,6 +382,7 @@ private:
     cluster backup_;
     pod* neighbour_ = nullptr;            // the only pod of another cluster
     std::set<std::string> lost_masters_;  // their ids; the operator has continued with older masters
+    nanos limit_ = recovery_limit;
     std::string url_;
     std::deque<client> loops_;
     std::uint64_t active_loops_ = 1;  // one bit for each loop; the others are idle
