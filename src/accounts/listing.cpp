@@ -5,6 +5,7 @@
 
 #include "accounts/operations.hpp"
 #include "types/amount.hpp"
+#include "types/hash_slot.hpp"
 
 namespace redislock::accounts {
 namespace {
@@ -31,8 +32,9 @@ bool belongs_to_stream(std::string_view key, std::string_view stream) noexcept {
     return rest.empty() || rest == ":status" || rest == ":database";
 }
 
-engine::task<result<key_page>> read_page(engine::context& ctx, std::string pattern, scan_ptr scan) {
-    if (!scan) scan = std::make_shared<engine::key_scan>(std::move(pattern));
+engine::task<result<key_page>> read_page(engine::context& ctx, std::string pattern, scan_ptr scan,
+                                         std::optional<std::uint16_t> only_slot = std::nullopt) {
+    if (!scan) scan = std::make_shared<engine::key_scan>(std::move(pattern), only_slot);
     auto keys = co_await scan->step(ctx);
     if (!keys) co_return std::move(keys.error());
     if (scan->has_ended()) scan.reset();
@@ -56,7 +58,7 @@ engine::reads<key_page> scan_accounts(engine::context& ctx, const key_scheme& sc
 engine::removes<removal_step> remove_limits(engine::context& ctx, const settings& settings,
                                             const account_keys& stock, const scan_ptr& scan) {
     const std::string start = stock.stem + ":limit:";
-    const auto page = co_await read_page(ctx, quote_pattern(start) + "*", scan);
+    const auto page = co_await read_page(ctx, quote_pattern(start) + "*", scan, hash_slot(stock.balance));
     if (!page) co_return page.error();
     std::vector<request> requests;
     for (const std::string_view key : page->names) {

@@ -26,10 +26,17 @@ std::optional<listed_node> read_server(const reply& server) {
                        .id = server.items.size() > 2 ? server.items[2].text : std::string{}};
 }
 
+bool has_port_0(const reply& server) {
+    return server.items.size() > 2 && server.items[1].type == reply::kind::integer &&
+           server.items[1].integer == 0;
+}
+
 // Reads "SLOT HOST:PORT".
 std::optional<refusal> read_redirection(enum refusal::kind kind, std::string_view text,
                                         const std::string& reply) {
     const auto slot = parse_bounded(take_until(' ', text), slot_count - 1);
+    // See `slot_range::has_address`.
+    if (slot && text.ends_with(":0")) return refusal{refusal::kind::unavailable, 0, {}, reply};
     auto address = parse_address(take_until(' ', text));
     if (!slot || !address) return std::nullopt;
     return refusal{kind, *slot, std::move(*address), reply};
@@ -60,7 +67,10 @@ result<std::vector<slot_range>> parse_slots(const reply& reply) {
         slot_range range;
         const std::int64_t first = item.items[0].integer;
         const std::int64_t last = item.items[1].integer;
-        auto master = read_server(item.items[2]);
+        const wire::reply& listed = item.items[2];
+        range.has_address = !has_port_0(listed);
+        auto master =
+            range.has_address ? read_server(listed) : listed_node{.address = {}, .id = listed.items[2].text};
         if (first < 0 || last < first || last >= slot_count || !master) return unexpected_reply(reply);
         range.first = static_cast<std::uint16_t>(first);
         range.last = static_cast<std::uint16_t>(last);

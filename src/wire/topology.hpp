@@ -41,6 +41,9 @@ struct slot_range {
     std::uint16_t last = 0;
     listed_node master;
     std::vector<listed_node> replicas;
+    /// False if the master is listed with port 0. Redis does this if another node has answered at the
+    /// master's address, as after a restart without its files.
+    bool has_address = true;
 };
 
 /// Reads the reply to CLUSTER SLOTS.
@@ -55,7 +58,7 @@ struct refusal {
     enum class kind : std::uint8_t {
         moved,        ///< another server holds the slot
         ask,          ///< the slot is being moved, and the key may be on another server already
-        unavailable,  ///< this server is a replica, or the slot is unavailable for a short time
+        unavailable,  ///< this server is a replica, or the slot is unavailable for now
     };
     refusal::kind kind = kind::unavailable;
     std::uint16_t slot = 0;  ///< for `moved` and `ask`

@@ -25,7 +25,8 @@ cluster_locator::cluster_locator(engine::loop& loop, locator_owner& owner, node_
 node_number cluster_locator::any_master() {
     std::vector<node_number> found = view().masters();
     const auto is_unusable = [this](node_number master) {
-        return view().failed_recently(master, loop_.now()) || view().nodes[master].unconfirmed.has_value();
+        const known_node& known = view().nodes[master];
+        return view().failed_recently(master, loop_.now()) || known.unconfirmed || known.has_lost_address;
     };
     if (!std::ranges::all_of(found, is_unusable)) std::erase_if(found, is_unusable);
     return found.empty() ? no_node : found[loop_.random().below(found.size())];
@@ -127,10 +128,10 @@ void cluster_locator::on_silence() {
 
 void cluster_locator::ask_first() {
     readings_ = std::exchange(next_readings_, {});
+    note_replies();
     map_.begin_search(loop_.now());
-    const auto is_refused = [](const known_node& node) { return !node.refusal.empty(); };
-    const bool has_refused_answer = std::ranges::any_of(view().nodes, is_refused);
-    const bool knows_slots = is_unchanged() && !view().has_unconfirmed_master() && !has_refused_answer &&
+    const bool knows_slots = is_unchanged() && !view().has_unconfirmed_master() &&
+                             !view().has_refused_answer() &&
                              loop_.now() - last_round_at() < max_time_for_roles;
     asked_ = knows_slots && readings_.empty() ? possible_successor() : no_node;
     if (asked_ != no_node) {
@@ -143,7 +144,6 @@ void cluster_locator::ask_first() {
     }
     begin_round(readings_.empty());
     denial_.reset();
-    note_replies();
     was_address_due_ = is_users_address_due(view(), loop_.now());
     unasked_ = map_.begin_round(loop_.random(), loop_.now());
     std::ranges::reverse(unasked_);
@@ -184,6 +184,7 @@ bool cluster_locator::awaits_master() {
 void cluster_locator::note_replies() {
     for (node_number node = 0; node < view().nodes.size(); ++node) {
         if (const auto sent_at = nodes_.served_at(node)) map_.on_reply(node, *sent_at);
+        if (const auto sent_at = nodes_.succeeded_at(node)) map_.on_success(node, *sent_at);
     }
 }
 
@@ -200,7 +201,9 @@ void cluster_locator::on_answer(backend& /*server*/, const pending_request& requ
 result<node_answer> cluster_locator::read_answer(const pending_request& request) {
     if (request.failure) return *request.failure;
     note_replies();
-    return parse_node_answer(asked_, request.delivery.sent_at, request.replies);
+    auto answer = parse_node_answer(asked_, request.delivery.sent_at, request.replies);
+    if (!answer) return answer;
+    return view().with_known_addresses(std::move(*answer));
 }
 
 // A replica that was removed from its cluster also answers "master". But its CLUSTER SLOTS is empty.
@@ -267,8 +270,9 @@ void cluster_locator::on_failure(const error& reason) {
     const error cause = denial_.value_or(reason);   // a node that is down must not hide the ACL's error
     const error failure = end_round_without_answer(cause);
     finish_readings(cause);
-    const bool has_worked_before = failure.code == errc::connection_failed && !view().masters().empty();
-    owner_.on_no_answer(failure, failure.code == errc::timed_out || has_worked_before);
+    const bool has_found_cluster = !view().masters().empty() || view().has_refused_answer();
+    const bool may_recover = failure.code == errc::connection_failed && has_found_cluster;
+    owner_.on_no_answer(failure, failure.code == errc::timed_out || may_recover);
     if (awaits_master()) start();
 }
 

@@ -87,6 +87,13 @@ void cluster_map::on_reply(node_number node, nanos sent_at) {
     if (sent_at > known.unanswered_at) known.unanswered_at = long_ago;
 }
 
+// Without rule 4, a node of a new cluster can reply at a master's address. Rule 3 has refused its answer.
+void cluster_map::on_success(node_number node, nanos sent_at) noexcept {
+    const known_node& known = view_.nodes[node];
+    if (known.is_master && !known.was_foreign && sent_at > view_.searching_since)
+        view_.searching_since = never;
+}
+
 route_change cluster_map::on_refusal(node_number node, const wire::refusal& refusal, nanos now) {
     route_change change;
     if (refusal.kind == wire::refusal::kind::unavailable) {
@@ -191,12 +198,8 @@ judgement cluster_map::on_promoted(const node_answer& answer, nanos now) {
     view_.redirections.clear();
     if (auto refused = refuse(answer, now)) return std::move(*refused);
     const node_number promoted = answer.source;
-    if (!std::ranges::contains(view_.nodes[promoted].replicas, promoted) || view_.is_new_cluster(answer)) {
-        judgement judged = accept_newest(answer, now);
-        for (const auto& replacement : judged.change.failovers)
-            view_.nodes[replacement.successor].promoted_at = now;
-        return judged;
-    }
+    if (!std::ranges::contains(view_.nodes[promoted].replicas, promoted) || view_.is_new_cluster(answer))
+        return accept_newest(answer, now);
     // If a replica has the address of its master, ROLE always shows a master. So the answer counts as a
     // failover only if the id differs from that of the previous answer.
     judgement judged{{}, true, {}};
@@ -227,8 +230,12 @@ std::optional<judgement> cluster_map::refuse(const node_answer& answer, nanos no
         if (source.refusal.empty()) return std::nullopt;
         source.inconclusive_at = now;
     }
+    if (answer.ranges.empty() && answer.has_removed_ranges) {
+        source.refusal = view_.address_of(answer.source) + " says that " +
+                         unserved_slots(answer.ranges, view_.slots.size()).describe();
+    }
     judgement refused{source.refusal, false, {}};
-    if (answer.ranges.empty())
+    if (refused.refusal.empty())
         refused.refusal = view_.address_of(answer.source) + " is a cluster node without slots";
     if (!source.was_foreign) {
         for (const auto& range : answer.ranges) {  // the newer master may be any of these nodes by now
@@ -358,6 +365,7 @@ void cluster_map::store_nodes(const node_answer& answer, nanos now) {
         }
     }
     store_shadowed_masters(answer, known_epochs);
+    store_lost_addresses(answer);
     store_own_word(answer);  // for a source whose id was unknown
 }
 
@@ -370,6 +378,15 @@ void cluster_map::store_shadowed_masters(const node_answer& answer,
         if (node.id == id) continue;
         node.shadowed.push_back({.range = range, .epoch = std::max(answer.epoch_of(id), known_epochs[id])});
     }
+}
+
+// Another master may be listed with the address that a master has lost.
+void cluster_map::store_lost_addresses(const node_answer& answer) {
+    view_.unserved = unserved_slots(answer.ranges, view_.slots.size());
+    std::map<node_number, bool> is_listed;
+    for (const auto& range : answer.ranges) is_listed[add(answer.source, range.master)] |= range.has_address;
+    for (known_node& node : view_.nodes) node.has_lost_address = false;
+    for (const auto& [master, has_address] : is_listed) view_.nodes[master].has_lost_address = !has_address;
 }
 
 // Applies rule 2. It needs the view from before the answer, so all masters are judged first.
@@ -444,7 +461,6 @@ void cluster_map::replace_master(node_number old_master, node_number successor,
     known_node& promoted = view_.nodes[successor];
     // If the node was no master, its list of replicas is that of an earlier master at this address.
     if (!std::exchange(promoted.is_master, true)) std::erase(promoted.replicas, successor);
-    promoted.promoted_at = now;
     // A successor without an id keeps the old master's id and epoch, because no answer could show that it
     // knows of a greater epoch. So rule 1 does not protect this failover.
     if (promoted.id.empty()) promoted.replaced_id = replaced.id_of_epoch();
@@ -473,6 +489,7 @@ void cluster_map::demote(node_number old_master, const known_node& before, node_
             .successor = successor, .successor_epoch = promoted.epoch, .slot = *slot};
     }
     view_.former_masters.erase(promoted.id);
+    view_.nodes[successor].promoted_at = now;
     change.demoted.push_back(old_master);
     view_.nodes[old_master].is_master = false;
     view_.nodes[old_master].replica_ids.clear();

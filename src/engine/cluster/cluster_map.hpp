@@ -48,13 +48,16 @@ public:
     bool on_connection(node_number node, const std::optional<std::string>& id);
     /// The node has answered a caller's request, which was sent at this time.
     void on_reply(node_number node, nanos sent_at);
+    /// The same, but without an error. If the node is a master, this ends the search, see `begin_search`.
+    void on_success(node_number node, nanos sent_at) noexcept;
     void on_unavailable(node_number node, nanos now) noexcept { view_.nodes[node].failed_at = now; }
     route_change on_refusal(node_number node, const wire::refusal& refusal, nanos now);
     route_change on_reported_failover(const failover& reported, nanos now);
 
     // ---- Evidence from questions
 
-    /// The client is about to ask. The search lasts until an answer is accepted.
+    /// The client is about to ask. The search lasts until an answer is accepted, or a master has served a
+    /// caller without an error. Rule 3 depends on its duration.
     void begin_search(nanos now) noexcept { view_.searching_since = std::min(view_.searching_since, now); }
     /// Returns all nodes, in the order in which the round asks them.
     std::vector<node_number> begin_round(random_source& random, nanos now);
@@ -76,6 +79,7 @@ private:
     void store_nodes(const node_answer& answer, nanos now);
     void store_shadowed_masters(const node_answer& answer, std::map<std::string, std::int64_t>& known_epochs);
     void store_confirmations(const node_answer& answer, nanos now);
+    void store_lost_addresses(const node_answer& answer);
     void store_members(const node_answer& answer);
     known_node& store_listing(node_number source, const wire::listed_node& listed);
     void move_slots(std::vector<node_number> slots, const std::vector<known_node>& before, nanos now,

@@ -43,6 +43,10 @@ bool cluster_view::has_unconfirmed_master() const noexcept {
     return std::ranges::any_of(nodes, &known_node::is_unconfirmed_master);
 }
 
+bool cluster_view::has_refused_answer() const noexcept {
+    return std::ranges::any_of(nodes, [](const known_node& node) { return !node.refusal.empty(); });
+}
+
 bool cluster_view::needs_word_of_master() const noexcept {
     return std::ranges::any_of(nodes, &known_node::needs_own_word);
 }
@@ -79,6 +83,16 @@ std::string cluster_view::address_of(node_number node) const {
 
 wire::server_address cluster_view::resolve(node_number source, const wire::server_address& address) const {
     return addresses.resolve(addresses[source].address.host, address);
+}
+
+node_answer cluster_view::with_known_addresses(node_answer answer) const {
+    for (wire::slot_range& range : answer.ranges) {
+        const node_number known = slots[range.first];
+        if (!range.has_address && known != no_node) range.master.address = addresses[known].address;
+    }
+    const auto is_unknown = [](const wire::slot_range& range) { return range.master.address.port == 0; };
+    answer.has_removed_ranges = std::erase_if(answer.ranges, is_unknown) > 0;
+    return answer;
 }
 
 bool cluster_view::lists_at(const wire::server_address& address, const std::string& id) const {

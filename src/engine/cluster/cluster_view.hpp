@@ -14,6 +14,7 @@
 #include "engine/cluster/address_book.hpp"
 #include "engine/cluster/node_answer.hpp"
 #include "engine/cluster/route_change.hpp"
+#include "engine/cluster/unserved_slots.hpp"
 #include "types/clock.hpp"
 
 namespace redislock::engine {
@@ -50,6 +51,8 @@ struct known_node {
     /// The last accepted answer lists this master with a lower epoch. Either that answer was outdated, or a
     /// backup was restored; only the master's own word can tell.
     bool has_doubted_epoch = false;
+    /// The last accepted answer lists this master without an address, so another node may be at this one.
+    bool has_lost_address = false;
     /// Its takeover, of which the other event loops learn only after the confirmation.
     std::optional<route_change::replacement> unreported;
     /// Exempt from rule 4 until the next accepted answer, because ASK or another event loop has named the
@@ -109,7 +112,9 @@ struct cluster_view {
     std::set<std::string> members;  ///< the ids in all accepted answers of this cluster
     std::set<std::string> removed;  ///< those of them that the last accepted answer has omitted
     bool has_epochs = false;        ///< in the last accepted answer
-    nanos searching_since = never;  ///< the first question after the last accepted answer
+    unserved_slots unserved;        ///< in the last accepted answer
+    /// The first question after the last accepted answer, and after a master's last successful reply.
+    nanos searching_since = never;
     std::map<std::string, former_master> former_masters;  ///< by id
     /// The answers that rule 3 has refused since the last accepted answer, by the id of their source.
     std::map<std::string, node_answer> foreign_answers;
@@ -122,6 +127,8 @@ struct cluster_view {
     std::vector<node_number> replicas() const;
     std::optional<std::uint16_t> first_slot_of(node_number master) const;
     bool has_unconfirmed_master() const noexcept;
+    /// Since the last accepted answer. A node without slots does not count.
+    bool has_refused_answer() const noexcept;
     bool needs_word_of_master() const noexcept;
     /// The epoch of the master with this id; 0 if no master has it.
     std::int64_t epoch_of(const std::string& id) const;
@@ -136,6 +143,10 @@ struct cluster_view {
 
     /// See `address_book::resolve`. `source` is the node that has named the address.
     wire::server_address resolve(node_number source, const wire::server_address& address) const;
+    /// Gives each master without an address the address that its slots have so far, so that the client keeps
+    /// an epoch for rule 1. Rule 4 refuses the node that is there now. If the client knows no such address,
+    /// the range is removed.
+    node_answer with_known_addresses(node_answer answer) const;
     /// Whether the last accepted answer lists this id at this address.
     bool lists_at(const wire::server_address& address, const std::string& id) const;
     /// Whether CLUSTER NODES lists none of the `members`.

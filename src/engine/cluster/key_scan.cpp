@@ -15,7 +15,7 @@ constexpr nanos pause_for_untrusted_master = 100 * millisecond;
 
 // In an order that is the same in each event loop.
 std::vector<backend*> sorted_masters(backend& servers) {
-    std::vector<backend*> masters = servers.masters();
+    std::vector<backend*> masters = known_masters(servers);
     std::ranges::sort(masters, {}, &backend::name);
     return masters;
 }
@@ -81,12 +81,12 @@ task<result<std::vector<std::string>>> key_scan::try_step(context& ctx) {
 task<result<std::vector<backend*>>> key_scan::prepare_step(context& ctx) {
     const bool has_begun = !masters_.empty();
     if (has_begun) {
-        const auto known = co_await known_masters(ctx);
+        const auto known = co_await connect_to_any_master(ctx);
         if (!known) co_return known.error();
         if (names_of_masters(ctx.server()) == masters_) co_return sorted_masters(ctx.server());
         if (auto begun = begin_again("the masters keep changing"); !begun) co_return std::move(begun.error());
     }
-    const auto found = co_await find_masters(ctx);
+    const auto found = co_await wait_for_masters(ctx, only_slot_);
     if (!found) co_return found.error();
     begin_pass(ctx.server());
     co_return sorted_masters(ctx.server());
@@ -94,7 +94,7 @@ task<result<std::vector<backend*>>> key_scan::prepare_step(context& ctx) {
 
 task<result<done>> key_scan::end_pass(context& ctx) {
     if (ctx.server().has_slots()) {
-        const auto found = co_await find_masters(ctx);
+        const auto found = co_await wait_for_masters(ctx, only_slot_);
         if (!found) co_return found.error();
     }
     has_ended_ = hash_of_slots(ctx.server()) == slots_;

@@ -17,10 +17,9 @@ cluster_locator* as_cluster(backend& servers) {
     return routed == nullptr ? nullptr : routed->cluster();
 }
 
-// Tries again while the nodes may still answer.
-task<result<done>> read_topology(context& ctx, cluster_locator& cluster) {
-    const std::string subject = "the topology of " + ctx.server().name();
-    std::string condition = "reading " + subject;
+// Tries again while the nodes may still answer. `activity` is for the message of a timeout.
+task<result<done>> read_topology(context& ctx, cluster_locator& cluster, std::string activity) {
+    std::string condition = activity;
     while (true) {
         const auto reading = cluster.read_topology();
         const auto ended = co_await ctx.receive(reading->ended);
@@ -28,8 +27,9 @@ task<result<done>> read_topology(context& ctx, cluster_locator& cluster) {
         if (!reading->failure) co_return done{};
         const error& reason = *reading->failure;
         if (reason.code != errc::timed_out && reason.code != errc::connection_failed)
-            co_return error{reason.code, "cannot read " + subject + ": " + reason.message};
-        condition = "reading " + subject + " (" + reason.message + ")";
+            co_return error{reason.code,
+                            "cannot read the topology of " + ctx.server().name() + ": " + reason.message};
+        condition = activity + " (" + reason.message + ")";
         const auto slept = co_await ctx.sleep(pause_between_readings);
         if (!slept) co_return ctx.interruption_error(slept.error().code, condition);
     }
@@ -37,20 +37,49 @@ task<result<done>> read_topology(context& ctx, cluster_locator& cluster) {
 
 }  // namespace
 
-task<result<std::vector<backend*>>> find_masters(context& ctx) {
-    auto known = co_await known_masters(ctx);
-    cluster_locator* const cluster = as_cluster(ctx.server());
-    if (!known || cluster == nullptr) co_return known;
-    auto read = co_await read_topology(ctx, *cluster);
-    if (!read) co_return std::move(read.error());
-    co_return ctx.server().masters();
+std::vector<backend*> known_masters(backend& servers) {
+    cluster_locator* const cluster = as_cluster(servers);
+    if (cluster == nullptr) return servers.masters();
+    const std::vector<backend*> nodes = cluster->sources();
+    std::vector<backend*> found;
+    for (const node_number master : cluster->masters()) {
+        if (!cluster->view().nodes[master].has_lost_address) found.push_back(nodes[master]);
+    }
+    return found;
 }
 
-task<result<std::vector<backend*>>> known_masters(context& ctx) {
+task<result<done>> connect_to_any_master(context& ctx) {
     // The reply to any request means that the client has found its servers, also those of a cluster.
     auto pong = co_await ctx.execute(resend::read, "PING");
     if (!pong) co_return std::move(pong.error());
-    co_return ctx.server().masters();
+    co_return done{};
+}
+
+task<result<done>> find_masters(context& ctx) {
+    auto connected = co_await connect_to_any_master(ctx);
+    cluster_locator* const cluster = as_cluster(ctx.server());
+    if (!connected || cluster == nullptr) co_return connected;
+    co_return co_await read_topology(ctx, *cluster, "reading the topology of " + ctx.server().name());
+}
+
+task<result<done>> wait_for_masters(context& ctx, std::optional<std::uint16_t> needed_slot) {
+    auto found = co_await find_masters(ctx);
+    cluster_locator* const cluster = as_cluster(ctx.server());
+    while (found && cluster != nullptr) {
+        const unserved_slots& unserved = cluster->view().unserved;
+        if (needed_slot ? !unserved.contains(*needed_slot) : unserved.empty()) break;
+        const std::string activity =
+            "waiting for the masters of " + ctx.server().name() + " (" + unserved.describe() + ")";
+        const auto slept = co_await ctx.sleep(pause_between_readings);
+        if (!slept) co_return ctx.interruption_error(slept.error().code, activity);
+        found = co_await read_topology(ctx, *cluster, activity);
+    }
+    co_return found;
+}
+
+std::string describe_unserved_slots(backend& servers) {
+    const cluster_locator* const cluster = as_cluster(servers);
+    return cluster == nullptr || cluster->view().unserved.empty() ? "" : cluster->view().unserved.describe();
 }
 
 std::size_t hash_of_slots(backend& servers) {

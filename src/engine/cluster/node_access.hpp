@@ -18,6 +18,8 @@ public:
     virtual bool is_waiting(node_number node) noexcept = 0;
     /// See `endpoint::served_at`.
     virtual std::optional<nanos> served_at(node_number node) noexcept = 0;
+    /// See `endpoint::succeeded_at`.
+    virtual std::optional<nanos> succeeded_at(node_number node) noexcept = 0;
 
 protected:
     ~node_access() = default;

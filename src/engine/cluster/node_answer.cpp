@@ -20,6 +20,10 @@ std::optional<std::int64_t> read_info_number(const wire::reply& info, const std:
 
 }  // namespace
 
+bool node_answer::has_epoch_above_0() const noexcept {
+    return std::ranges::any_of(members, [](const wire::cluster_member& member) { return member.epoch > 0; });
+}
+
 const wire::cluster_member* node_answer::find(const std::string& id) const {
     const auto found = std::ranges::find(members, id, &wire::cluster_member::id);
     return found == members.end() ? nullptr : &*found;

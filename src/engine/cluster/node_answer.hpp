@@ -25,8 +25,12 @@ struct node_answer {
     std::vector<wire::cluster_member> members;  ///< empty if the server lacks CLUSTER NODES
     std::optional<nanos> uptime;                ///< no value without INFO
     std::size_t connected_replicas = 0;
+    /// `cluster_view::with_known_addresses` has removed ranges, because nobody knows their master's address.
+    bool has_removed_ranges = false;
 
     bool has_epochs() const noexcept { return !members.empty(); }
+    /// Some servers report the epoch 0 for all nodes, even after a failover.
+    bool has_epoch_above_0() const noexcept;
     /// Null if CLUSTER NODES does not list this id.
     const wire::cluster_member* find(const std::string& id) const;
     /// 0 if CLUSTER NODES does not list this id.

@@ -23,6 +23,9 @@ public:
     std::optional<nanos> served_at(node_number node) noexcept override {
         return servers_[node].endpoint().served_at;
     }
+    std::optional<nanos> succeeded_at(node_number node) noexcept override {
+        return servers_[node].endpoint().succeeded_at;
+    }
 
     /// Adds the nodes that only the address book has. Does not connect.
     void update();

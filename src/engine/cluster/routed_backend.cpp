@@ -167,9 +167,18 @@ void routed_backend::abandon(pending_request& request, bool timed_out) {
     std::erase_if(delayed_, [&](const delayed_request& delayed) { return is_abandoned(delayed.request); });
 }
 
+std::string routed_backend::why_unserved(const pending_request& request) const {
+    if (!has_slots()) return {};
+    const auto slot = wire::key_slot(request.batch.commands);
+    const unserved_slots& unserved = cluster_->view().unserved;
+    return slot && *slot && unserved.contains(**slot) ? unserved.describe() : "";
+}
+
 std::string routed_backend::condition(const pending_request& request) const {
     if (request.routing.channel != nullptr) return request.routing.channel->condition(request);
-    std::string reason = locator_->refusal();
+    std::string reason = why_unserved(request);
+    if (const std::string refusal = locator_->refusal(); !refusal.empty())
+        reason.append(reason.empty() ? "" : ". ").append(refusal);
     if (reason.empty()) reason = locator_->last_error();
     if (reason.empty() && has_slots() && request.routing.refusals > 1)
         reason = "the nodes refuse the request, for example because its slot is being moved";

@@ -68,7 +68,8 @@ node_number find_newer_master(const cluster_view& view, const node_answer& answe
     return no_node;
 }
 
-// For servers without epochs. Just after a failover, even the other masters may not know of the successor.
+// For servers without real epochs. Just after a failover, even the other masters may not know of the
+// successor.
 node_number find_omitted_successor(const cluster_view& view, const node_answer& answer, nanos now) {
     for (const node_number master : view.masters()) {
         const bool is_new = now - view.nodes[master].promoted_at < outdated_for;
@@ -167,8 +168,8 @@ bool is_foreign(const cluster_view& view, const node_answer& answer, nanos now) 
 }  // namespace
 
 std::string why_outdated(const cluster_view& view, const node_answer& answer, nanos now) {
-    const node_number newer =
-        answer.has_epochs() ? find_newer_master(view, answer) : find_omitted_successor(view, answer, now);
+    node_number newer = answer.has_epochs() ? find_newer_master(view, answer) : no_node;
+    if (newer == no_node && !answer.has_epoch_above_0()) newer = find_omitted_successor(view, answer, now);
     if (newer == no_node) return {};
     return std::format(
         "{} names a former master, and does not know of the newer master {}; waiting for the newer master or "

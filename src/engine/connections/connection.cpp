@@ -151,8 +151,11 @@ void connection::handle_reply(wire::reply& reply) {
     in_flight_.pop_front();
     request->delivery.in_flight = false;
     if (request->options.is_guest && --guests_ == 0) guests_delay_others_ = false;
-    if (admission.is_trusted && request->listener != nullptr && !request->options.about_cluster)
+    if (admission.is_trusted && request->listener != nullptr && !request->options.about_cluster) {
         endpoint_.served_at = request->delivery.sent_at;
+        if (std::ranges::none_of(request->replies, &wire::reply::is_failure))
+            endpoint_.succeeded_at = endpoint_.served_at;
+    }
     owner_->on_replies(*this, std::move(request));
     if (state_ == state::ready && retired_ && in_flight_.empty()) {
         fail({errc::connection_failed, "retired"});

@@ -43,6 +43,7 @@ struct endpoint {
     nanos abandoned_since = 0;  ///< set by `connection::give_up`, for the liveness check
     /// When the client sent the last request of a caller that the server has answered.
     std::optional<nanos> served_at;
+    std::optional<nanos> succeeded_at;  ///< the same for an answer without an error
     std::shared_ptr<engine::outage> outage;
     eviction_check eviction;
     engine::router* router = nullptr;    ///< if there can be several servers

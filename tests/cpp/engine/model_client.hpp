@@ -43,9 +43,14 @@ public:
 
     const std::string& name() const { return name_; }
     std::string refusal() const { return locator_->refusal(); }
+    /// Also a master that shares its address with another one.
     bool has_master_among(const std::set<std::string>& ids) const {
         const auto is_among = [&](node_number master) {
-            return ids.contains(locator_->view().nodes[master].id_of_epoch());
+            const known_node& node = locator_->view().nodes[master];
+            const auto has_id = [&](const shadowed_master& other) {
+                return ids.contains(other.range.master.id);
+            };
+            return ids.contains(node.id_of_epoch()) || std::ranges::any_of(node.shadowed, has_id);
         };
         return std::ranges::any_of(locator_->masters(), is_among);
     }
@@ -111,6 +116,7 @@ private:
     backend& server(node_number node) noexcept override { return connections_[node]; }
     bool is_waiting(node_number node) noexcept override { return connections_[node].is_waiting(); }
     std::optional<nanos> served_at(node_number node) noexcept override { return served_at_[node]; }
+    std::optional<nanos> succeeded_at(node_number node) noexcept override { return succeeded_at_[node]; }
 
     void add_connections() {
         for (auto node = static_cast<node_number>(connections_.size()); node < addresses_.size(); ++node) {
@@ -118,6 +124,7 @@ private:
                                       static_cast<connection_owner&>(*this));
         }
         served_at_.resize(connections_.size());
+        succeeded_at_.resize(connections_.size());
     }
 
     // ---- Routing the payment
@@ -187,6 +194,7 @@ private:
         note("pays in slot " + std::to_string(payment_.slot) + " on " + reached.name());
         world_.checks.on_payment(seen, reached, payment_.slot, addresses_[node].has_host_name());
         payment_.payee = &reached;
+        succeeded_at_[node] = now();
     }
 
     void on_slots_read(const pod& source, nanos answered_at) override {
@@ -248,6 +256,7 @@ private:
     address_book addresses_;
     std::deque<connection> connections_;
     std::vector<std::optional<nanos>> served_at_;
+    std::vector<std::optional<nanos>> succeeded_at_;
     std::optional<cluster_locator> locator_;  // it needs the addresses of the URL
     std::vector<failover> reports_;           // that this loop has not applied yet
     bool applies_reports_ = false;

@@ -42,7 +42,8 @@ struct known_pod {
     pod_number master = nobody;  ///< `nobody` for a master
     std::int64_t epoch = 0;
     bool is_failed = false;
-    bool was_heard = false;  ///< since the start of the pod that has this file
+    bool was_heard = false;       ///< since the start of the pod that has this file
+    bool has_no_address = false;  ///< another pod has answered at its address
 };
 
 struct pod {
@@ -102,6 +103,17 @@ public:
     static bool reaches(const pod& one, const pod& other) {
         return one.answers() && other.answers() && one.is_cut_off == other.is_cut_off &&
                one.deployment == other.deployment && !one.is_forgotten && !other.is_forgotten;
+    }
+
+    /// As Redis 7 and 8, `source` forgets an address at which another pod answers, and lists the port 0.
+    bool lacks_address(const pod& source, pod_number listed) const {
+        if (is_old_version || listed == source.number || !source.knows(listed)) return false;
+        const known_pod& line = source.file[listed];
+        const auto answers_instead = [&](const pod& one) {
+            return one.number != listed && one.host == line.host && one.answers() &&
+                   one.is_cut_off == source.is_cut_off;
+        };
+        return line.has_no_address || std::ranges::any_of(pods, answers_instead);
     }
 
     host_number make_host() { return ++last_host_; }
@@ -220,6 +232,10 @@ public:
                     if (listener != speaker && reaches(*listener, *speaker)) hear(*listener, *speaker);
                 }
             }
+        }
+        for (pod* one : speakers) {
+            for (pod_number other = 0; other < pods.size(); ++other)
+                one->file[other].has_no_address = lacks_address(*one, other);
         }
         for (const pod* replica : speakers) {
             pod& master = pods[replica->master()];

@@ -17,8 +17,9 @@ namespace redislock::engine::model {
 inline wire::reply make_listing(const cluster& servers, const pod& source, pod_number listed) {
     wire::reply listing = wire::list({});
     listing.items.reserve(3);
-    listing.items.push_back(wire::bulk(to_ip(source.file[listed].host)));
-    listing.items.push_back(wire::number(port));
+    const bool lacks_address = servers.lacks_address(source, listed);
+    listing.items.push_back(wire::bulk(lacks_address ? "" : to_ip(source.file[listed].host)));
+    listing.items.push_back(wire::number(lacks_address ? 0 : port));
     listing.items.push_back(wire::bulk(servers.pods[listed].id));
     return listing;
 }
@@ -91,8 +92,10 @@ inline std::vector<wire::reply> make_replies(const cluster& servers, const pod& 
 inline wire::reply make_payment_reply(const cluster& servers, const pod& source, std::uint16_t slot,
                                       bool is_asking) {
     const auto redirect = [&](const std::string& code, pod_number target) {
-        return wire::error_reply(code + " " + std::to_string(slot) + " " + to_ip(source.file[target].host) +
-                                 ":" + std::to_string(port));
+        const std::string address = servers.lacks_address(source, target)
+                                        ? ":0"
+                                        : to_ip(source.file[target].host) + ":" + std::to_string(port);
+        return wire::error_reply(code + " " + std::to_string(slot) + " " + address);
     };
     const pod_number owner = source.slots[slot];
     if (owner == nobody) return wire::error_reply("CLUSTERDOWN Hash slot not served");

@@ -185,6 +185,55 @@ TEST_F(shard, claim_is_ignored_while_the_master_answers) {
     EXPECT_EQ(bob.changes, 0);
 }
 
+// ---- The 10 s of rule 3
+
+/// Ann is the only master. The URL also names Bob, the master of another cluster.
+struct two_clusters : recovery {
+    two_clusters() {
+        make_master(ann, all_slots({{of_ann, ann}}));
+        make_master(bob, all_slots({{of_bob, bob}}));
+        ann.members = master_line("ann", 1);
+        bob.members = master_line("bob", 1);
+    }
+
+    /// No question gets an accepted answer, and the idle client stops asking.
+    void restart_ann() {
+        const std::string slots = std::exchange(ann.slots, no_answer);
+        of_ann.connections.clear();
+        pass(3 * second);
+        ann.slots = slots;
+    }
+    void stall_ann_during_a_payment(reactor& client) {
+        ann.stalls = true;
+        start(client, resend::recorded);
+        pass(2 * second);
+        ann.stalls = false;
+        pass(second);
+    }
+
+    scripted_address& of_ann = add_address(ann);
+    scripted_address& of_bob = add_address(bob);
+};
+
+TEST_F(two_clusters, successful_payment_ends_the_search) {
+    reactor& client = connect(of_ann, &of_bob);
+    restart_ann();
+    EXPECT_EQ(pay(client), "+ann");
+    pass(12 * second);
+    stall_ann_during_a_payment(client);
+    EXPECT_EQ(pay(client), "+ann");
+    EXPECT_EQ(bob.changes, 0);
+}
+
+TEST_F(two_clusters, error_of_the_master_does_not_end_the_search) {
+    reactor& client = connect(of_ann, &of_bob);
+    ann.slots = no_answer;
+    ann.refusal = "-CLUSTERDOWN The cluster is down\r\n";
+    EXPECT_EQ(code_of(pay(client)), "timed_out");  // after 5 s
+    pay(client);
+    EXPECT_EQ(pay(client), "+bob");
+}
+
 // ---- ROLE
 
 TEST_F(shard, removed_replica_is_no_successor) {

@@ -250,6 +250,27 @@ TEST_F(trust_rules, without_epochs_the_old_master_is_refused_for_a_short_time) {
     EXPECT_EQ(map.on_answer(old, now + outdated_for).refusal, "");
 }
 
+TEST_F(trust_rules, without_epochs_a_failover_that_a_round_has_shown_is_protected_too) {
+    node_answer old = answer_of("ann", "a", {{"ann", "a"}, {"bob", "b"}});
+    node_answer newer = answer_of("bob", "b", {{"bob", "b"}, {"ann", "a"}});
+    old.members.clear();
+    newer.members.clear();
+    map.on_answer(old, now);
+    EXPECT_EQ(map.on_answer(newer, now).refusal, "");
+    EXPECT_NE(map.on_answer(old, now + outdated_for - 1).refusal, "");
+    EXPECT_EQ(map.on_answer(old, now + outdated_for).refusal, "");
+}
+
+TEST_F(trust_rules, epochs_that_are_all_0_count_as_no_epochs) {
+    EXPECT_TRUE(hears("ann", "a", {{"ann", "a", 0}, {"bob", "b", 0}}));
+    EXPECT_TRUE(hears("bob", "b", {{"bob", "b", 0}, {"ann", "a", 0}}));
+    now += outdated_for - 1;
+    EXPECT_FALSE(hears("ann", "a", {{"ann", "a", 0}, {"bob", "b", 0}}));
+    EXPECT_TRUE(pays("bob", "b"));
+    now += 1;
+    EXPECT_TRUE(hears("ann", "a", {{"ann", "a", 0}, {"bob", "b", 0}}));
+}
+
 // ---- Rule 2
 
 TEST_F(trust_rules, master_at_a_new_address_needs_all_replicas_that_it_lists) {

@@ -37,6 +37,14 @@ TEST(topology, slots_are_parsed) {
     EXPECT_EQ((*ranges)[1].master, (listed_node{{"", 7002}, ""}));
 }
 
+TEST(topology, master_with_port_0_has_no_address) {
+    const auto ranges =
+        parse_slots(list({list({number(0), number(9), list({bulk(""), number(0), bulk("id")})})}));
+    ASSERT_TRUE(ranges);
+    EXPECT_FALSE(ranges->front().has_address);
+    EXPECT_EQ(ranges->front().master.id, "id");
+}
+
 TEST(topology, invalid_slots_are_refused) {
     const auto server = list({bulk("a"), number(7000)});
     for (const auto& range : {list({number(0), number(16384), server}), list({number(5), number(4), server}),
@@ -76,7 +84,7 @@ TEST(refusal, replicas_and_unavailable_slots_apply_nothing) {
          {"READONLY You can't write against a read only replica.", "LOADING Redis is loading",
           "MASTERDOWN Link with MASTER is down", "CLUSTERDOWN Hash slot not served", "TRYAGAIN Multiple keys",
           "ERR Error running script (call to f_6b1bf): @user_script:3: -READONLY You can't write",
-          "ERR Error running script: -LOADING Redis is loading",
+          "MOVED 3820 :0", "ASK 3820 ?:0", "ERR Error running script: -LOADING Redis is loading",
           "EXECABORT Transaction discarded because of: READONLY You can't write against a replica."}) {
         const auto refused = read_refusal(error_reply(text));
         ASSERT_TRUE(refused) << text;

@@ -16,9 +16,15 @@ from shared.cluster.payer import (
     check_payments,
     restart_at_new_address,
 )
-from shared.cluster.pods import crash_and_replace, kill_replica, remove, wait_until_healthy
+from shared.cluster.pods import (
+    crash_and_replace,
+    forget,
+    kill_replica,
+    remove,
+    wait_until_healthy,
+    without_ids,
+)
 from shared.cluster.server_changes import paused, replicate
-from shared.servers.passwords import EVERYTHING
 from shared.servers.server_version import require_redis
 from shared.timing.clocks import needs_shims
 from shared.timing.waiting import in_background, wait_until
@@ -266,12 +272,6 @@ def return_cut_off(former, successor):
     former.start().wait_until_ready()
 
 
-def without_ids():
-    """Return the settings of nodes that refuse CLUSTER MYID."""
-    require_redis(7, reason="an ACL that forbids a subcommand")
-    return {"user": f"default on nopass {EVERYTHING} -cluster|myid"}
-
-
 def test_replica_that_was_rebuilt_with_a_new_id_takes_over(pods, application):
     former, successor = nodes = pods.start_cluster(replicas=1)
     payer = Payer(application, former.address).open_account()
@@ -321,6 +321,24 @@ def test_idle_client_is_told_of_a_takeover_by_a_replica_that_was_not_listed(pods
     return_cut_off(second, first)
     idle.paid += busy.paid
     check_payments(idle, first)
+
+
+def test_idle_client_is_told_only_of_the_second_of_two_takeovers(pods, application):
+    first, second = pods.start_cluster(replicas=1)
+    idle = Payer(application, first.address).open_account()
+    crash_and_replace(first, second)
+    forget(first, [second])
+    busy = Payer(application, first.address, second.address)
+    busy.pay()
+    third = pods.add_replica(second)
+    busy.client.accounts()  # reads the slots
+    crash_and_replace(second, third)
+    busy.pay()
+    first.start()
+    idle.paid += busy.paid
+    check_payments(idle, third)
+    third.kill()
+    check_ignored(idle, first, seconds=1.2)
 
 
 @pytest.mark.parametrize("may_read_ids", [True, False])

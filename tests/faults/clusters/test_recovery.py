@@ -3,20 +3,25 @@
 tests/cpp/engine/test_cluster_recovery.cpp has the cases that need an exact order of replies, or exact times.
 """
 
+import contextlib
+
 import pytest
 from shared.cluster.payer import (
     ACCOUNT,
     NAME,
     REDIS_6,
     Payer,
+    check_ignored,
     check_payments,
     restart_all,
     restart_at_new_address,
 )
-from shared.cluster.pods import remove, wait_until_healthy
+from shared.cluster.pods import remove, wait_until_healthy, without_ids
 from shared.cluster.server_changes import fail_over, paused, replicate
 from shared.timing.clocks import needs_shims
 from shared.timing.waiting import wait_until
+
+import redislock
 
 pytestmark = [pytest.mark.ci, *needs_shims]
 
@@ -82,6 +87,36 @@ def test_restarted_replica_replaces_the_only_master(pods, application):
     payer.try_until_asked(replica)  # its answer omits itself
     replica.take_over()
     check_payments(payer, replica)
+
+
+def test_replica_takes_over_while_its_master_waits_at_a_new_address(pods, host_names, start_payer):
+    former, successor = pods.start_cluster(replicas=1)
+    payer = start_payer(former, successor)
+    replicate(former, successor)
+    for each in (successor, former):
+        each.kill()
+    former.lose_address_of(successor)
+    restart_at_new_address(former, pods)
+    host_names.set(NAME, former.host)
+    check_ignored(payer, former)
+    successor.start().take_over()
+    check_payments(payer, successor)
+
+
+def test_busy_client_without_node_ids_accepts_a_new_cluster_at_the_same_addresses(pods, this_process):
+    *_, replica = nodes = pods.start_cluster(2, replicas=1, config=without_ids())
+    client = Payer(this_process, replica.address).open_account().client
+    for each in nodes:
+        each.kill()
+    pods.start_cluster(2, replicas=1, config=without_ids(), addresses_of=nodes)
+
+    def change_and_list():
+        client.init(ACCOUNT, 1)  # succeeds, although rule 3 refuses the answer of this master
+        with contextlib.suppress(redislock.TimeoutError):
+            return list(client.accounts(timeout=1))
+        return None
+
+    assert wait_until(change_and_list) == [ACCOUNT]
 
 
 # --- a removed replica is no successor

@@ -11,7 +11,7 @@ import redislock
 import redislock.asyncio
 from redislock._servers.redis import check_port
 
-PERSISTENT = {"appendonly": "yes", "aof-load-truncated": "no"}
+PERSISTENT = {"appendonly": "yes", "appendfsync": "always", "aof-load-truncated": "no"}
 
 
 def check_health(url, **options):
@@ -49,7 +49,7 @@ def test_report_of_each_backend(client, api_and_backend):
     ("config", "expected"),
     [
         (PERSISTENT, []),
-        ({"appendonly": "yes"}, ["aof-load-truncated is yes"]),
+        ({"appendonly": "yes"}, ["aof-load-truncated is yes", "appendfsync is everysec"]),
         ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "noeviction"}, []),
         ({**PERSISTENT, "maxmemory-policy": "allkeys-lru"}, []),
         ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "allkeys-lru"}, ["evicted"]),

@@ -9,6 +9,7 @@ import re
 import secrets
 
 from shared.cluster.server_changes import replicate
+from shared.servers.passwords import EVERYTHING
 from shared.servers.server_version import require_redis
 from shared.timing.waiting import wait_until
 
@@ -132,9 +133,15 @@ class Pods:
         """Return an address that no node has had."""
         return next(self._hosts)
 
-    def start_cluster(self, masters=1, replicas=0, config=None):
-        """Return the masters of a new cluster, followed by the `replicas` replicas of the first master."""
-        hosts = {secrets.token_hex(20): self.new_host() for _ in range(masters + replicas)}
+    def start_cluster(self, masters=1, replicas=0, config=None, addresses_of=()):
+        """Return the masters of a new cluster, followed by the `replicas` replicas of the first master.
+
+        They get new addresses, or those of the nodes `addresses_of`, which must not be running.
+        """
+        addresses = [each.host for each in addresses_of] or [
+            self.new_host() for _ in range(masters + replicas)
+        ]
+        hosts = {secrets.token_hex(20): host for host in addresses}
         nodes = [
             self._start(node_id, host, self._layout(hosts, masters, node_id), config)
             for node_id, host in hosts.items()
@@ -144,9 +151,7 @@ class Pods:
 
     def add_node(self, member):
         """Start a master without slots, and return it when it and `member` know each other."""
-        node_id, host = secrets.token_hex(20), self.new_host()
-        layout = [f"{node_id} {host}:{self.port}@{self.port + BUS_OFFSET} myself,master - 0 0 0 connected"]
-        node = self._start(node_id, host, layout)
+        node = self._start_empty(self.new_host())
         node.meet(member)
         wait_until(lambda: node.reaches(member) and member.reaches(node))
         return node
@@ -158,9 +163,22 @@ class Pods:
         wait_until_healthy([master, replica], replicas=[replica])
         return replica
 
+    def restart_without_files(self, node, others):
+        """Replace a master by an empty node, and wait until the others list the master without an address."""
+        require_redis(7, reason="a master with port 0 in CLUSTER SLOTS")
+        node.kill()
+        self._start_empty(node.host)
+        for each in others:
+            wait_until(lambda each=each: 0 in [master[1] for _, _, master, *_ in each.run("CLUSTER SLOTS")])
+
     def start_single_server(self, host):
         """Start a server without cluster support at this address."""
         return self._start(None, host, [], {"cluster-enabled": "no"})
+
+    def _start_empty(self, host):
+        node_id = secrets.token_hex(20)
+        layout = [f"{node_id} {host}:{self.port}@{self.port + BUS_OFFSET} myself,master - 0 0 0 connected"]
+        return self._start(node_id, host, layout)
 
     def _start(self, node_id, host, layout, config=None):
         node = Pod(node_id, host, list(layout), config or {}, port=self.port, program=self._program)
@@ -214,3 +232,9 @@ def remove(node, others):
     """Remove a replica as `redis-cli --cluster del-node` does. It keeps running, as an empty master."""
     forget(node, others)
     assert node.run("CLUSTER RESET SOFT") == "OK"
+
+
+def without_ids():
+    """Return the settings of nodes that refuse CLUSTER MYID."""
+    require_redis(7, reason="an ACL that forbids a subcommand")
+    return {"user": f"default on nopass {EVERYTHING} -cluster|myid"}
