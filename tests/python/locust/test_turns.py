@@ -60,6 +60,20 @@ print(json.dumps(results.table()))
     assert [row[header.index("rate")] for row in rows] == [f"{1000 / s:,.0f}" for s in (4.25, 1.75, 1.5, 1)]
 
 
+def test_chart_has_the_withdrawals_and_orders_of_each_turn(run_with_buyer):
+    names = run_with_buyer("""
+from redislock.locust._results import Results
+
+results = Results(environment)
+results.strategies = ["a", "b"]
+start_of_a = environment.stats.total.start_time = 2 * (time.time() // 2 + 1)
+for name in ("stock_order", "stock_order_a", "stock_order_b", "withdraw_a"):
+    environment.stats.log_request("redislock", name, 1, 0)
+print(json.dumps([sorted(sample["ok"]) for sample in results.samples(start_of_a + 2)]))
+""")
+    assert names == [["stock_order_a", "withdraw_a"], ["stock_order_b"]]
+
+
 def test_calls_without_a_reply_count_as_gave_up(run_task, own_server):
     task = f"""
         assert self.client.withdraw_lua("ann", 3)
