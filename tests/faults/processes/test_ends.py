@@ -498,3 +498,15 @@ def test_exit_ends_the_blocks_of_a_generator_quietly(block, last_step, server, c
     client = connect(server.url)
     assert client.unlock(user) == []
     assert client.balance(user) == 5
+
+
+@pytest.mark.ci
+def test_exit_releases_locks_quietly_although_the_program_refers_to_all_objects(server, connect, user):
+    """Our exit function is then deleted late, as after an import in a daemon thread without the GIL."""
+    source = """
+        import gc, sys, redislock
+        held = redislock.Client(sys.argv[1]).lock(sys.argv[2], lease=600).acquire()
+        objects = gc.get_objects()
+    """
+    assert programs.run(programs.python(source, server.url, user)).stderr == ""
+    assert not connect(server.url).lock(user).locked()
