@@ -67,6 +67,27 @@ def test_lock_of_an_exit_function_is_released(run, earlier_use):
     assert run(EXIT_FUNCTION + earlier_use) == "acquired\n"
 
 
+CANCELLED_CONFIRM = """
+import asyncio
+
+async def cancel_confirm():
+    from redislock.asyncio import Client
+    kept.append(client := Client(url))  # it has no connection yet, so only the background call charges
+    kept.append(asyncio.create_task(client.confirm(name, "order", 2)))
+    await asyncio.sleep(0)
+
+atexit.register(lambda: asyncio.run(cancel_confirm()))
+"""
+
+
+def test_cancelled_confirm_of_an_exit_function_is_finished(run, server, connect, user):
+    client = connect(server.url)
+    client.init(user, 10)
+    client.reserve(user, 5, "order", hold=600)
+    run(CANCELLED_CONFIRM)
+    assert client.balance(user) == 8
+
+
 GENERATOR = """
 client = redislock.Client(url)
 def rows():
