@@ -7,8 +7,8 @@ locks are released in signal handlers, in forked children and while Python ends,
 import importlib
 import sys
 
-# The modules with imports of their own that a lock needs while Python ends, for example to log its loss.
-_USED_AT_THE_END = ("contextlib", "logging", "threading", "weakref")
+# Modules with imports of their own that calls need while Python ends, to log a loss or to store a result.
+_USED_AT_THE_END = ("base64", "contextlib", "json", "logging", "threading", "weakref")
 
 
 def keep_own_imports_eager() -> None:

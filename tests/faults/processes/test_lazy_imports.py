@@ -106,6 +106,23 @@ def test_generator_reports_the_loss_of_its_lock_at_the_exit(run):
     run(GENERATOR + "client.unlock(name)", warnings=1)
 
 
+RESULT_AT_THE_END = """
+import contextlib
+client = redislock.Client(url)
+def rows():
+    with client.once(name, ttl=60) as turn, contextlib.suppress(GeneratorExit):
+        turn.result = b"done"
+        yield
+unfinished = rows()
+next(unfinished)
+"""
+
+
+def test_generator_stores_a_result_at_the_exit(run, server, connect, user):
+    run(RESULT_AT_THE_END)
+    assert connect(server.url).once(user, ttl=60).peek().value == b"done"
+
+
 FILTER = """
 import sys, types
 sys.set_lazy_imports_filter(lambda importer, name, names: name != "colorsys")
