@@ -59,11 +59,9 @@ def give_away_slots(cluster, source, target):
     with_slots = " ".join(slots)
 
     def has_moved():
-        with contextlib.suppress(redislock.ServerError):  # a message of the source can come in between
-            send_command(target.socket, f"CLUSTER DELSLOTS {with_slots}")
-            send_command(target.socket, f"CLUSTER ADDSLOTS {with_slots}")
-            return True
-        return False
+        send_command(target.socket, f"CLUSTER DELSLOTS {with_slots}")
+        # A message of the source can come in between. Then the slots are busy again.
+        return send_command(target.socket, f"CLUSTER ADDSLOTS {with_slots}") == "OK"
 
     wait_until(has_moved)
     remaining = {each.port for each in cluster.nodes} - {source.port}
