@@ -106,7 +106,7 @@ def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
 def test_shipped_load_tests_write_no_entry(own_server, raw, name):
     until = {"requests": 50} if name == "locustfile.py" else False  # the others end by themselves
     run_locust(file=name, users=16, until=until, REDISLOCK_URL=f"{own_server.url}?change_stream=yes")
-    assert raw.keys("*:balance")
+    assert raw.keys("*:stock" if name == "sale.py" else "*:balance")
     assert not raw.exists(STREAM)
 
 
