@@ -1,4 +1,7 @@
-"""Some slots have no master with an address: the other shards work, and lists omit nothing silently."""
+"""Some slots have no master with an address: the other shards work, and lists omit nothing silently.
+
+Valkey marks a master without an address as failed at once. So the others need a majority without it.
+"""
 
 import pytest
 from shared.cluster.payer import ACCOUNT, Payer, check_ignored, check_payments
@@ -15,7 +18,6 @@ pytestmark = [pytest.mark.ci, *needs_shims]
 ON_LAST_MASTER = "{a}bob"
 # With the second setting, no node is marked as failed, and a master that is alone still accepts payments.
 PARTIAL_COVERAGE = {"cluster-require-full-coverage": "no", "cluster-node-timeout": 60_000}
-LOST_SLOTS = "the slots 8192-16383 have no master with an address"
 
 
 def timeout_of(call):
@@ -29,12 +31,12 @@ def timeout_of(call):
     return wait_until(message)
 
 
-def check_only_lists_fail(client):
-    assert LOST_SLOTS in timeout_of(lambda timeout: list(client.accounts(timeout=timeout)))
-    assert LOST_SLOTS in invoke("locks", "--url", client.url, "--timeout", "2", code=FAULT).stderr
+def check_only_lists_fail(client, lost_slots):
+    assert lost_slots in timeout_of(lambda timeout: list(client.accounts(timeout=timeout)))
+    assert lost_slots in invoke("locks", "--url", client.url, "--timeout", "2", code=FAULT).stderr
     report = client.health()
     assert report.reachable, report
-    assert any(LOST_SLOTS in warning for warning in report.warnings), report
+    assert any(lost_slots in warning for warning in report.warnings), report
     with client.lock("{3}door"):
         assert client.locks("{3}door")[0].holders
     seats = client.stock("{3}seat")
@@ -46,17 +48,18 @@ def check_only_lists_fail(client):
 
 @pytest.mark.parametrize("is_running", [True, False])
 def test_other_shards_work_after_a_master_has_lost_its_files(is_running, pods, this_process):
-    first, lost, replica = pods.start_cluster(2, replicas=1, config=PARTIAL_COVERAGE)
+    first, second, lost, replica = pods.start_cluster(3, replicas=1, config=PARTIAL_COVERAGE)
+    lost_slots = "the slots 10922-16383 have no master with an address"
     payer = Payer(this_process, first.address)
     if is_running:
         payer.client.init(ON_LAST_MASTER, 5)
-    pods.restart_without_files(lost, [first, replica])
+    pods.restart_without_files(lost, [first, second, replica])
     payer.open_account()
-    check_only_lists_fail(payer.client)
+    check_only_lists_fail(payer.client, lost_slots)
     with pytest.raises(redislock.TimeoutError):
         payer.client.withdraw(ON_LAST_MASTER, 1, timeout=0.3)
     if not is_running:
-        assert LOST_SLOTS in timeout_of(lambda timeout: payer.client.balance(ON_LAST_MASTER, timeout=timeout))
+        assert lost_slots in timeout_of(lambda timeout: payer.client.balance(ON_LAST_MASTER, timeout=timeout))
     crash_and_replace(first, replica)
     check_payments(payer, replica)
 
@@ -73,14 +76,14 @@ def test_new_client_waits_for_the_only_master(pods, this_process):
 
 
 def test_former_master_is_ignored_after_its_successor_has_lost_its_files(pods, this_process):
-    former, other, successor = pods.start_cluster(2, replicas=1, config=PARTIAL_COVERAGE)
+    former, *others, successor = pods.start_cluster(3, replicas=1, config=PARTIAL_COVERAGE)
     payer = Payer(this_process, former.address).open_account()
     crash_and_replace(former, successor)
     payer.pay()
-    wait_until(lambda: successor.id in other.masters())
-    pods.restart_without_files(successor, [other])
-    payer.try_until_asked(other)
-    with paused(other):
+    wait_until(lambda: all(successor.id in each.masters() for each in others))
+    pods.restart_without_files(successor, others)
+    payer.try_until_asked(*others)
+    with paused(others[0]), paused(others[1]):
         check_ignored(payer, former.start(), seconds=3)
 
 
@@ -90,7 +93,7 @@ def test_lists_wait_for_the_slots_of_a_forgotten_master(pods, this_process):
     payer.client.init(ON_LAST_MASTER, 5)
     forgotten.kill()
     forget(forgotten, [first])
-    check_only_lists_fail(payer.client)
+    check_only_lists_fail(payer.client, "the slots 8192-16383 have no master with an address")
     listing = in_background(lambda: set(payer.client.accounts()))
     forgotten.start()
     assert forgotten.run(f"CLUSTER FORGET {first.id}") == "OK"

@@ -165,7 +165,6 @@ class Pods:
 
     def restart_without_files(self, node, others):
         """Replace a master by an empty node, and wait until the others list the master without an address."""
-        require_redis(7, reason="a master with port 0 in CLUSTER SLOTS")
         node.kill()
         self._start_empty(node.host)
         for each in others:
