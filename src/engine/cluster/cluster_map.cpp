@@ -87,11 +87,12 @@ void cluster_map::on_reply(node_number node, nanos sent_at) {
     if (sent_at > known.unanswered_at) known.unanswered_at = long_ago;
 }
 
-// Without rule 4, a node of a new cluster can reply at a master's address. Rule 3 has refused its answer.
+// Without rule 4, a node of a new cluster can reply at a master's address. And a master that was reset still
+// answers requests without a key.
 void cluster_map::on_success(node_number node, nanos sent_at) noexcept {
     const known_node& known = view_.nodes[node];
-    if (known.is_master && !known.was_foreign && sent_at > view_.searching_since)
-        view_.searching_since = never;
+    const bool is_in_cluster = !known.was_foreign && !known.has_no_slots;
+    if (known.is_master && is_in_cluster && sent_at > view_.searching_since) view_.searching_since = never;
 }
 
 route_change cluster_map::on_refusal(node_number node, const wire::refusal& refusal, nanos now) {
@@ -223,6 +224,7 @@ std::optional<judgement> cluster_map::refuse(const node_answer& answer, nanos no
     source.unanswered_at = long_ago;
     source.refusal = answer.ranges.empty() ? "" : why_foreign(view_, answer, now);
     source.was_foreign = !source.refusal.empty();
+    source.has_no_slots = answer.ranges.empty();
     if (source.was_foreign) view_.foreign_answers[answer.source_id] = answer;
     else view_.foreign_answers.erase(answer.source_id);
     if (!answer.ranges.empty() && !source.was_foreign) {
@@ -306,7 +308,7 @@ judgement cluster_map::accept(const node_answer& answer, nanos now) {
     const auto replicas = view_.replicas();
     for (node_number node = 0; node < view_.nodes.size(); ++node) {
         known_node& known = view_.nodes[node];
-        known.is_vouched_for = known.was_foreign = false;
+        known.is_vouched_for = known.was_foreign = known.has_no_slots = false;
         known.vouched_id.reset();
         known.refusal.clear();
         if (!known.is_master) known.refused_id.reset();

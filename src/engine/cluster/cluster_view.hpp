@@ -64,6 +64,7 @@ struct known_node {
     /// Why the node's last answer was refused; an accepted answer of any node clears it.
     std::string refusal;
     bool was_foreign = false;               ///< rule 3 has refused that answer
+    bool has_no_slots = false;              ///< that answer was empty
     std::optional<std::string> refused_id;  ///< rule 4 has refused a connection that led to this id
     bool needs_new_connection = false;      ///< that connection is replaced after the next answer
 

@@ -26,6 +26,17 @@ std::vector<std::string> names_of_masters(backend& servers) {
     return names;
 }
 
+// A master that has restarted without its files has no keys, and can still be listed for some seconds. At an
+// address of the URL, rule 4 does not refuse it.
+task<result<done>> check_knows_slots(context& ctx, backend& master) {
+    const auto replies = co_await ctx.send(master, ctx.make_request(resend::read, "CLUSTER", "SLOTS"));
+    if (!replies) co_return replies.error();
+    const wire::reply& slots = (*replies)[0];
+    if (slots.is_failure() || !slots.items.empty()) co_return done{};
+    refresh_topology(ctx.server());
+    co_return error{errc::connection_lost, master.name() + " is a cluster node without slots"};
+}
+
 }  // namespace
 
 // Tries again while the client does not trust a master, which is usually soon confirmed or replaced.
@@ -63,6 +74,11 @@ task<result<std::vector<std::string>>> key_scan::try_step(context& ctx) {
         if (page.is_failure()) co_return wire::to_error(page);
         if (page.items.size() != 2 || page.items[0].text.find_first_not_of("0123456789") != std::string::npos)
             co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
+        const bool seems_empty = cursor_ == "0" && page.items[0].text == "0" && page.items[1].items.empty();
+        if (seems_empty && ctx.server().has_slots()) {
+            const auto checked = co_await check_knows_slots(ctx, *master);
+            if (!checked) co_return checked.error();
+        }
         for (const auto& key : page.items[1].items) {
             if (found_.insert(key.text).second) new_keys.push_back(key.text);
         }

@@ -171,7 +171,8 @@ std::string routed_backend::why_unserved(const pending_request& request) const {
     if (!has_slots()) return {};
     const auto slot = wire::key_slot(request.batch.commands);
     const unserved_slots& unserved = cluster_->view().unserved;
-    return slot && *slot && unserved.contains(**slot) ? unserved.describe() : "";
+    const bool is_affected = slot && *slot ? unserved.contains(**slot) : !unserved.empty();
+    return is_affected ? unserved.describe() : "";
 }
 
 std::string routed_backend::condition(const pending_request& request) const {

@@ -90,7 +90,7 @@ private:
     node_number master_of(std::string_view key) const noexcept;
     /// The server for a request; `no_node` if it is not known yet. Fails if the keys are in different slots.
     result<node_number> choose(const pending_request& request);
-    /// Names the slots without a master, if the request is for one of them. Otherwise empty.
+    /// Names the slots without a master, if the request is for one of them, or has no key. Otherwise empty.
     std::string why_unserved(const pending_request& request) const;
     channel& channel_for(const pending_request& request, node_number target) noexcept;
     void pass(request_ptr request, node_number target);

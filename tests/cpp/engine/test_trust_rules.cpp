@@ -384,6 +384,15 @@ TEST_F(trust_rules, removed_node_does_not_count_although_it_lists_the_master) {
     EXPECT_NE(judged.refusal.find("was removed"), std::string::npos);
 }
 
+TEST_F(trust_rules, reply_of_a_master_without_slots_does_not_end_the_search) {
+    map.begin_round(random, now);
+    node_answer empty = answer_of("ann", "a", {{"ann", "a", 1}});
+    empty.ranges.clear();
+    EXPECT_NE(map.on_answer(empty, now).refusal, "");
+    map.on_success(node_at("a"), now + second);
+    EXPECT_EQ(map.view().searching_since, now);
+}
+
 // ---- Rule 4
 
 TEST_F(trust_rules, connection_must_lead_to_the_listed_node) {

@@ -64,6 +64,14 @@ def test_other_shards_work_after_a_master_has_lost_its_files(is_running, pods, t
     check_payments(payer, replica)
 
 
+def test_list_does_not_take_an_empty_node_for_a_listed_master(pods, this_process):
+    first, emptied = pods.start_cluster(2, config=PARTIAL_COVERAGE)
+    client = Payer(this_process, first.address, emptied.address).open_account().client
+    assert emptied.run("CLUSTER RESET SOFT") == "OK"  # the other node keeps listing it with its slots
+    with pytest.raises(redislock.TimeoutError):
+        list(client.accounts(timeout=1.5))
+
+
 def test_new_client_waits_for_the_only_master(pods, this_process):
     master, replica = pods.start_cluster(replicas=1, config=PARTIAL_COVERAGE)
     pods.restart_without_files(master, [replica])
