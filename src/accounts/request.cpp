@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <ranges>
-#include <set>
 #include <utility>
 
 namespace redislock::accounts {
@@ -26,16 +25,23 @@ std::optional<source> parse_source(const key_scheme& scheme, std::string_view te
     return made ? std::optional(std::move(*made)) : std::nullopt;
 }
 
-// Describes the first account, stock or quota that is named twice. Empty if there is none.
+// Describes the first account, stock or quota that is named twice. Empty if there is none. A request has few
+// of them, so comparing all pairs is faster than a set.
 std::string find_repetition(const std::vector<budget>& budgets) {
-    std::set<std::pair<std::string_view, std::string_view>> names;
-    std::set<std::string_view> balances;  // balance_key or stock_key can match a default key
+    std::vector<const account_keys*> earlier;
+    earlier.reserve(budgets.size());
     for (const auto& budget : budgets) {
         for (const auto& account : budget.sources) {
             const auto& keys = account.keys;
-            if (!names.emplace(keys.name, keys.kind).second)
+            const auto has_same_name = [&](const account_keys* other) {
+                return other->name == keys.name && other->kind == keys.kind;
+            };
+            if (std::ranges::any_of(earlier, has_same_name))
                 return "'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")");
-            if (!balances.emplace(keys.balance).second) return "the key '" + keys.balance + "'";
+            // balance_key or stock_key can match a default key.
+            if (std::ranges::contains(earlier, keys.balance, &account_keys::balance))
+                return "the key '" + keys.balance + "'";
+            earlier.push_back(&keys);
         }
     }
     return {};

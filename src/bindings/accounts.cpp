@@ -240,8 +240,9 @@ void define_reply(py::module_& m) {
                                })
         .def_property_readonly("stored_budgets",
                                [](const reply& self) { return budgets_as_lists(self.budgets); })
-        .def("to_result", &budget_result_as_object, "budgets"_a, "sources"_a, "only"_a,
-             "Return a Result. `only` is the budget for `balance` and `amount`, or None.")
+        .def(
+            "to_result", &budget_result_as_object, "passed"_a, "stored"_a,
+            "Return a Result. With `stored_budgets`, `stored` has the budgets and the sources for its dicts.")
         .def_readonly("used", &reply::used)
         .def_readonly("server_ms", &reply::server_ms)
         .def_readonly("has_other_period", &reply::has_other_period);
@@ -285,8 +286,8 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Delete the next limits of buyers. The result is the Scan for the next step, or None.")
         .def("quota", &accounts_factory::quota, "quota"_a, "cost"_a = 1, "only_peeks"_a = false, timeout,
              "Add to the usage of a quota. The result is a BudgetReply.")
-        .def("check_quota", &accounts_factory::check_quota, "quota"_a,
-             "Raise an error if its name is invalid.")
+        .def("check_budget", &accounts_factory::check_budget, "budget"_a,
+             "Raise an error if the name of a stock or quota is invalid.")
         .def_static("check_order", &accounts_factory::check_order, "qty"_a, "request_id"_a, "user"_a,
                     "Only check these arguments.");
 }
@@ -321,6 +322,7 @@ void define_requests_for_budgets(factory_class<accounts_factory, 0>& type) {
 }  // namespace
 
 void register_accounts(py::module_& m) {
+    register_budgets();
     define_reply(m);
     py::class_<engine::key_scan, accounts::scan_ptr>(m, "Scan", py::is_final(),
                                                      "The state of a scan between its steps.")

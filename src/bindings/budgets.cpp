@@ -7,7 +7,14 @@ namespace {
 
 using accounts::client_state;
 
-// A stock or a quota, which has the attribute `_source`, see `Source` in _base/result.py.
+py::handle source_attribute;  // interned during the import, because Python caches only lookups of such names
+
+// The `Source` of a stock or a quota, see _base/result.py. None for an account.
+py::object source_fields(py::handle object) {
+    const bool is_name = PyUnicode_Check(object.ptr()) != 0 || PyLong_Check(object.ptr()) != 0;
+    return is_name ? py::none() : py::getattr(object, source_attribute, Py_None);
+}
+
 accounts::source to_named_source(const client_state& client, const py::object& fields) {
     const auto [name, kind, begin, end, limit] =
         fields.cast<std::tuple<py::object, py::object, std::int64_t, std::int64_t, amount>>();
@@ -19,8 +26,7 @@ accounts::source to_named_source(const client_state& client, const py::object& f
 
 accounts::source to_source(const client_state& client, const py::object& object, amount floor,
                            const char* label) {
-    const bool is_name = PyUnicode_Check(object.ptr()) != 0 || PyLong_Check(object.ptr()) != 0;
-    const py::object fields = is_name ? py::none() : py::getattr(object, "_source", Py_None);
+    const py::object fields = source_fields(object);
     auto source = fields.is_none()
                       ? accounts::source{unwrap(client.scheme.keys_of(to_user(object, label))), {}, floor}
                       : to_named_source(client, fields);
@@ -29,7 +35,25 @@ accounts::source to_source(const client_state& client, const py::object& object,
     return source;
 }
 
+// Sets the amount if it is a plain int, and valid. This needs no name for an error, whose `repr` is slow.
+bool set_plain_amount(accounts::budget& budget, amounts kind, const py::object& value) {
+    if (PyLong_CheckExact(value.ptr()) == 0) return false;
+    int overflow = 0;
+    budget.amount = PyLong_AsLongLongAndOverflow(value.ptr(), &overflow);
+    return overflow == 0 && accounts::check_amount(budget, kind, {});
+}
+
 }  // namespace
+
+void register_budgets() {
+    source_attribute = PyUnicode_InternFromString("_source");
+    if (!source_attribute) throw py::error_already_set();
+}
+
+bool is_limit(py::handle budget) {
+    const py::object fields = source_fields(budget);
+    return !fields.is_none() && py::tuple(fields)[1].cast<std::string_view>().starts_with("limit:");
+}
 
 bool is_mapping(const py::object& object) {
     if (PyDict_Check(object.ptr()) != 0) return true;
@@ -66,12 +90,15 @@ passed_request to_request(const client_state& client, amounts kind, const py::ob
         auto& budget = passed.request.budgets.emplace_back(to_budget(client, object, floor));
         objects.append(object);
         if (kind == amounts::earlier && value.is_none()) return;
+        if (set_plain_amount(budget, kind, value)) return;
         const std::string label = is_dict ? "the amount of " + std::string(py::repr(object)) : "amount";
         budget.amount = to_amount(value, label.c_str(), accounts::range_of(kind));
         unwrap(accounts::check_amount(budget, kind, label));
     };
     if (is_dict) {
-        for (const auto& [object, value] : py::dict(budgets))
+        const py::dict amount_by_budget(budgets);
+        passed.request.budgets.reserve(amount_by_budget.size());
+        for (const auto& [object, value] : amount_by_budget)
             add(py::reinterpret_borrow<py::object>(object), py::reinterpret_borrow<py::object>(value));
     } else {
         add(budgets, amount);

@@ -9,6 +9,12 @@ namespace redislock::bindings {
 
 using accounts::amounts;
 
+/// Call this during the import, before the other functions.
+void register_budgets();
+
+/// Whether a budget is the limit of a buyer.
+bool is_limit(py::handle budget);
+
 bool is_mapping(const py::object& object);
 
 /// The keys of an account or a stock.
@@ -31,9 +37,10 @@ passed_request to_request(const accounts::client_state& client, amounts kind, co
 accounts::charges to_charges(const accounts::client_state& client, const py::object& amount,
                              range one_number);
 
-/// A `redislock.Result`. `budgets` and their `sources` are the keys of its dicts, in the order of the
-/// receipt. `only` is the budget for the fields `balance` and `amount`, or None. Defined in results.cpp.
-py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::object& budgets,
-                                   const py::object& sources, const py::object& only);
+/// A `redislock.Result`. The budgets that the caller has `passed`, and their sources, are the keys of its
+/// dicts, in the order of the receipt. If the receipt has other budgets, `stored` is a pair of these and
+/// their sources; otherwise it is None. Defined in results.cpp.
+py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::list& passed,
+                                   const py::object& stored);
 
 }  // namespace redislock::bindings

@@ -59,6 +59,8 @@ public:
     // ---- budgets
     // The results have the budgets in another order. So these methods also return the budgets in that order.
 
+    void check_budget(const py::object& budget) const { to_budget(client(), budget); }
+
     py::tuple reserve(const py::object& budgets, const py::object& amount, const py::object& id,
                       const py::object& hold, std::string token, const py::object& timeout,
                       const py::dict& overrides) const {
@@ -75,7 +77,8 @@ public:
         auto charges = to_charges(client(), amount, allowed::charge);
         auto passed = to_stored_request(budgets, id);
         const auto settings = settings_with(overrides);
-        if (!overrides.attr("get")("floor").is_none()) charges.floor = settings.floor;
+        const py::handle floor = PyDict_GetItemString(overrides.ptr(), "floor");
+        if (floor && !floor.is_none()) charges.floor = settings.floor;
         unwrap(accounts::check_confirm(passed.request, charges));
         return make_request(timeout, accounts::confirm, settings, std::move(passed), std::move(charges));
     }
@@ -121,8 +124,6 @@ public:
     }
 
     // ---- quotas
-
-    void check_quota(const py::object& quota) const { to_budget(client(), quota); }
 
     operation_ptr quota(const py::object& quota, const py::object& cost, bool only_peeks,
                         const py::object& timeout) const {

@@ -88,7 +88,7 @@ py::dict dict_of(py::handle budget, const py::object& number) {
 
 // {budget: number} for each number that is known and differs from `omitted`.
 template <class Number>
-py::dict numbers_by_budget(const py::sequence& budgets, const std::vector<Number>& numbers,
+py::dict numbers_by_budget(const py::list& budgets, const std::vector<Number>& numbers,
                            std::optional<amount> omitted = {}) {
     py::dict found;
     for (std::size_t i = 0; i < std::min(numbers.size(), budgets.size()); ++i) {
@@ -112,6 +112,28 @@ py::object amount_of_budget(const py::dict& amounts, const py::object& budget) {
     py::object sum = zero;
     for (const auto member : budget) sum = sum + entry_or(amounts, member, zero);
     return sum;
+}
+
+// The accounts, stocks and quotas in budgets.
+py::list sources_of(const py::list& budgets) {
+    py::list sources;
+    for (const auto budget : budgets) {
+        if (!py::isinstance<py::tuple>(budget)) sources.append(budget);
+        else sources += budget;
+    }
+    return sources;
+}
+
+// The budget for the fields `balance` and `amount`. None if there are several; limits of buyers do not count.
+py::object only_budget(const py::list& budgets) {
+    if (budgets.size() == 1) return budgets[0];
+    py::object only = py::none();
+    for (const auto budget : budgets) {
+        if (is_limit(budget)) continue;
+        if (!only.is_none()) return py::none();
+        only = py::reinterpret_borrow<py::object>(budget);
+    }
+    return only;
 }
 
 // A result with the fields that do not depend on the kind of request. The caller must set all others.
@@ -236,8 +258,11 @@ py::object result_as_object(const receipt& receipt, py::handle budget) {
     return result;
 }
 
-py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::object& budgets,
-                                   const py::object& sources, const py::object& only) {
+py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::list& passed,
+                                   const py::object& stored) {
+    const auto [budgets, sources] = stored.is_none() ? std::pair(passed, sources_of(passed))
+                                                     : stored.cast<std::pair<py::list, py::list>>();
+    const py::object only = only_budget(passed);
     const result_class& fields = *result_fields;
     auto result = begin_result(fields, receipt);
     const py::object none = py::none();
@@ -246,8 +271,7 @@ py::object budget_result_as_object(const accounts::budget_receipt& receipt, cons
     const bool is_outcome_of_charge = !receipt.paid.empty();
     fields.balance.set(result, entry_or(balances, only, none));
     fields.amount.set(result, amount_of_budget(amounts, only));
-    fields.refused_by.set(result,
-                          receipt.refused_by ? py::object(budgets[py::int_(*receipt.refused_by)]) : none);
+    fields.refused_by.set(result, receipt.refused_by ? py::object(budgets[*receipt.refused_by]) : none);
     fields.balances.set(result, balances);
     fields.amounts.set(result, amounts);
     fields.shortfalls.set(result, numbers_by_budget(budgets, receipt.shortfalls, 0));
