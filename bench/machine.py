@@ -95,10 +95,10 @@ def describe(*, pins: bool = True) -> str:
     return f"{processor}, {os.cpu_count()} cores{pinned}; Python {platform.python_version()}"
 
 
-def versions() -> str:
+def versions(packages: tuple[str, ...] = PACKAGES) -> str:
     """Return the installed versions of the other clients."""
     installed = []
-    for name in PACKAGES:
+    for name in packages:
         with contextlib.suppress(importlib.metadata.PackageNotFoundError):
             installed.append(f"{name} {importlib.metadata.version(name)}")
     return ", ".join(installed)

@@ -302,3 +302,19 @@ def test_the_table_of_masters_shows_the_saved_result(bench):
     table = masters.render("<!-- masters -->\n<!-- masters end -->", saved)
     assert "| masters | 1 | 2 | 4 | 8 |" in table
     assert table in masters.PAGE.read_text(encoding="utf-8")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads the CPU time of other processes")
+def test_carts_are_measured_with_each_client(bench):
+    carts = bench("carts")
+    clients = carts.measure(rounds=1, seconds=0.01)["clients"]
+    assert clients.keys() == json.loads(carts.RESULT.read_bytes())["clients"].keys()
+    assert all(value > 0 for figures in clients.values() for [value] in figures.values())
+
+
+def test_the_pages_show_the_saved_result_of_carts(bench):
+    carts = bench("carts")
+    for path, text in carts.texts_of(json.loads(carts.RESULT.read_bytes())).items():
+        page = path.read_text(encoding="utf-8")
+        assert text in page
+        assert carts.render(page.replace(text, "old"), text) == page
