@@ -214,6 +214,17 @@ def test_sales_of_an_undeclared_stock_do_not_hide_that_no_withdrawal_succeeded(r
     assert run.check == "not possible: no withdrawal succeeded"
 
 
+def test_refused_confirmation_of_an_undeclared_stock_fails_no_run(run_once):
+    task = """
+seat.create(1); seat.reserve(1, "late", hold=0.01)
+while not seat.order(1, "other"): time.sleep(0.01)
+self.client.confirm(seat, "late"); self.client.deposit("ann", 3)
+"""
+    run = run_once(task, stocks={"cap": 1}, accounts={"ann": 0}, more="import time")
+    assert run.requests["confirm (insufficient)"] == 1
+    assert run.check == f"passed, but {ADVICE}"
+
+
 @pytest.mark.parametrize(
     ("stocks", "check"),
     [({"cap": 1}, f"passed, but {ADVICE}"), ({"seat": 1}, "not possible: 1 calls of confirm")],
