@@ -351,6 +351,14 @@ assert (quota.limit, quota.peek().used, seat.limit("ann", 2, "day").peek().remai
     assert run.check == "passed"
 
 
+def test_limit_that_has_refused_is_a_quota(run_once):
+    task = """
+if isinstance(self.client.move({seat: -2, seat.limit("ann", 1): -2}).refused_by, redislock.Quota):
+    seat.order(1, 1)
+"""
+    assert run_once(task).ok("stock_order") == 1
+
+
 # --- locust/sale.py
 
 
