@@ -290,6 +290,17 @@ def test_level_of_none_needs_a_stock_and_keeps_it(run_sale, application):
     assert (run.check, run.ok("stock_order"), seat.limit("ann", 1).peek().used) == ("passed", 3, 1)
 
 
+def test_classes_with_different_stock_keys_end_the_run(run_sale, application):
+    more = """
+class Agent(Buyer):
+    client_options = {**Buyer.client_options, "stock_key": "stock:{sku}"}
+    stocks = classmethod(lambda cls, environment: {})
+"""
+    run = run_sale(ORDER, more=more, code=1)
+    assert re.fullmatch("not possible: Agent .*stock:SKU, but Buyer .* the same stock_key", run.check)
+    assert application.stock("seat").level() is None
+
+
 def test_invalid_level_ends_the_run(run_sale):
     run = run_sale(ORDER, stocks={"seat": 1.5}, until=False, code=1)
     assert run.check == "not possible: Buyer.stocks has failed; see the log"
