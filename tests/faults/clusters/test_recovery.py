@@ -100,6 +100,7 @@ def test_replica_takes_over_while_its_master_waits_at_a_new_address(pods, host_n
     host_names.set(NAME, former.host)
     check_ignored(payer, former)
     successor.start().take_over()
+    payer.pay(timeout=90)  # after each question without an answer, a node comes late for 15 s
     check_payments(payer, successor)
 
 

@@ -117,7 +117,12 @@ def test_listing_continues_after_a_master_has_left():
 
 def test_health_reads_the_topology_once_and_a_listing_before_and_after(cluster, client):
     require_redis(7, reason="INFO counts the subcommands of CLUSTER")
-    for call, readings in ((lambda: list(client.accounts()), 2), (client.locks, 2), (client.health, 1)):
+    # A listing also asks each master that seems to be empty whether it still has slots.
+    for call, readings in (
+        (lambda: list(client.accounts()), 2 + 2),
+        (client.locks, 2 + 3),
+        (client.health, 1),
+    ):
 
         def count_requests(call=call):
             before = sum(topology_requests(cluster.nodes))

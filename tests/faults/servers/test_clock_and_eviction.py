@@ -78,6 +78,7 @@ def test_health_has_no_warning_without_eviction(start_server, connect):
             "maxmemory": "64mb",
             "maxmemory-policy": "noeviction",
             "appendonly": "yes",
+            "appendfsync": "always",
             "aof-load-truncated": "no",
         },
     )

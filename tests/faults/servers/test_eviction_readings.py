@@ -17,7 +17,7 @@ from redislock._servers.redis import send_command
 from redislock.testing import TemporaryCluster
 
 EVICTING = {"maxmemory": "64mb", "maxmemory-policy": "volatile-lru"}
-PERSISTENT = {"appendonly": "yes", "aof-load-truncated": "no"}
+PERSISTENT = {"appendonly": "yes", "appendfsync": "always", "aof-load-truncated": "no"}
 
 
 def start_evicting(server):
