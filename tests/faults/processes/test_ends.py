@@ -359,14 +359,15 @@ BUSY_IN = {
     """,
     **{
         f"{method} of a UUID": f"""
+            class Amount(int): pass  # for a plain int, the core does not need the repr of the account
             async def work():
-                amounts = {{uuid.uuid4(): 1}}
+                amounts = {{uuid.uuid4(): {amount}}}
                 await client.init(*amounts, 5)
                 await asyncio.sleep(0)  # from here on, the event loop runs the task, not the bindings
                 uuid.UUID.{method} = block
                 await client.reserve(amounts, "order")
         """
-        for method in ("__str__", "__repr__", "__hash__")
+        for method, amount in (("__str__", "1"), ("__repr__", "Amount(1)"), ("__hash__", "1"))
     },
 }
 
