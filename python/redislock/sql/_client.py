@@ -45,7 +45,7 @@ class Client(BaseClient):
 
     Durations are seconds or a `datetime.timedelta`. Most methods have these two arguments:
 
-    - `timeout`: the total time of the call, including retries. Default: the `timeout` of the client.
+    - `timeout`: the total time of the call, including retries and reconnects. Default: that of the client.
     - `connection`: a SQLAlchemy Connection or Session. The call becomes a part of its transaction,
       and the result is final only after your commit. The call repeats nothing, and raises SQLAlchemy's errors
       after a lock timeout, a serialization failure, a deadlock or a lost connection. `lock_lease` has no
@@ -55,7 +55,7 @@ class Client(BaseClient):
     Args:
         database: the application's SQLAlchemy engine, which the client neither changes nor closes. Or a URL:
             ``postgresql://user:password@host:5432/database`` or ``sqlite:///file.db``.
-        timeout: total time of a call, including retries and reconnects. All durations are in seconds.
+        timeout: the default for all calls.
         history_limit: number of changes to keep in the history of an account; 0: no history. Default: 100,
             but a history with more than 110 entries keeps its length, because another client may need it.
         idempotency_ttl: how long the result of a request with an idempotency key is stored.
@@ -143,7 +143,7 @@ class Client(BaseClient):
         Args:
             user: the account.
             balance: the first balance, in the smallest unit of the currency. It may be negative.
-            timeout: total time of the call, in seconds.
+            timeout: see `Client`.
             connection: your transaction.
 
         Returns:
@@ -262,7 +262,7 @@ class Client(BaseClient):
             max_retries: maximum number of further attempts after a conflict with other callers.
             wait: how many seconds to wait for a locked row. Default: the client's `lock_wait`.
             lease: how many seconds the transaction may be idle. Default: the client's `lock_lease`.
-            timeout: total time of the call, in seconds.
+            timeout: see `Client`.
             connection: your transaction. Only for the strategies "atomic" and "for_update".
 
         Returns:
@@ -353,7 +353,7 @@ class Client(BaseClient):
                 and returns the first result, with ``replayed=True``. `outcome` finds it for both accounts.
             idempotency_ttl: how many seconds this result is stored. Default: the client's `idempotency_ttl`.
                 Passing it without a key raises `ValueError`.
-            timeout: total time of the call, in seconds.
+            timeout: see `Client`.
             connection: your transaction.
 
         Returns:
