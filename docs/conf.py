@@ -54,11 +54,16 @@ def write_commands() -> None:
 
 
 def link_repository(app: Sphinx, docname: str, source: list[str]) -> None:
-    """Replace links to files that are not in the site: they lead to GitHub, or else to a copy."""
+    """Replace links to files that are not in the site: they lead to GitHub, or else to a copy.
+
+    A link like `lock.py#redislock.Lock` leads to the entry in the reference, which shows the same docstring.
+    """
     folder, top = Path(app.env.doc2path(docname)).parent, HERE.parent
     name = os.environ.get("GITHUB_REPOSITORY")
 
     def link(found: re.Match[str]) -> str:
+        if found[1].endswith(".py") and found[2]:
+            return f"]({found[2]})"
         target = (folder / found[1]).resolve()
         if target.is_relative_to(HERE) and target.relative_to(HERE).as_posix() not in exclude_patterns:
             return found[0]

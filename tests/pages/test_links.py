@@ -2,8 +2,11 @@
 
 Code names a section as `page.md#anchor`, or as `"Title" in page.md`. Such a title is a heading, or the bold
 beginning of a paragraph or list item.
+
+A page names a docstring as `lock.py#redislock.Lock`. On the site, such a link leads to the reference.
 """
 
+import ast
 import re
 from pathlib import Path
 
@@ -55,16 +58,38 @@ def broken_links(code):
     return [link[0] for link in links if not any(leads_to(link, page) for page in PAGES)]
 
 
+def links_in_page(page):
+    """Yield the file and the anchor of each link within the repository."""
+    for target in re.findall(r"\]\(([^)]+)\)", read(page)):
+        if "://" not in target:
+            path, _, anchor = target.partition("#")
+            yield (page.parent / path).resolve() if path else page, anchor
+
+
+def documented_names(module):
+    definitions = (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+    nodes = ast.parse(read(module)).body
+    return {node.name for node in nodes if isinstance(node, definitions) and ast.get_docstring(node)}
+
+
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))
 def test_links_in_pages_have_a_target(page):
-    for target in re.findall(r"\]\(([^)]+)\)", read(page)):
-        if "://" in target:
-            continue
-        path, _, anchor = target.partition("#")
-        target_page = (page.parent / path) if path else page
-        assert target_page.exists(), target
-        if anchor:
-            assert anchor in anchors(target_page), target
+    for target, anchor in links_in_page(page):
+        assert target.exists()
+        if anchor and target.suffix == ".py":
+            assert anchor.rpartition(".")[2] in documented_names(target), target
+        elif anchor:
+            assert anchor in anchors(target), target
+
+
+def test_no_link_leads_to_a_page_that_needs_sphinx():
+    """In a clone, such a page only lists names. `asyncio.md` has its own text."""
+    generated = {page.name: page.resolve() for page in PAGES if re.search(r"(?m)^\.\. auto", read(page))}
+    del generated["asyncio.md"]
+    assert {"load.md", "testing.md"} <= set(generated)
+    links = [(page, target) for page in PAGES for target, _ in links_in_page(page)]
+    found = [f"{page}: {target.name}" for page, target in links if target in generated.values()]
+    assert found == [], "link to the source instead, as in lock.py#redislock.Lock"
 
 
 @pytest.mark.parametrize("folder", ["src", "python", "examples", "locust", "bench"])

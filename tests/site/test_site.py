@@ -92,6 +92,11 @@ def test_links_have_a_target(site, pages):
     assert [f"{path.name}: {link}" for path, link in links if not has_target(path, link)] == []
 
 
+def test_link_to_a_docstring_leads_to_its_entry_in_the_reference(site, pages):
+    assert "../reference/testing.html#redislock.testing.Race" in pages[site / "how-to" / "races.html"].links
+    assert "client.html#redislock.Client" in pages[site / "reference" / "asyncio.html"].links
+
+
 @pytest.mark.usefixtures("site")
 def test_links_that_leave_the_site_lead_to_files_on_github(monkeypatch):
     """A build on GitHub differs only in these links."""
