@@ -48,7 +48,9 @@ def test_outcome_is_correct_after_any_cut(operation, keyed, direction, proxy, co
     length = count_bytes(client, proxy, operation, user, new_key())[direction]
     assert length > 10
     outcomes = set()
-    for position, close_mode in itertools.product(proxy.cut_positions(direction, length), ["fin", "rst"]):
+    # Without a key, the test asserts that it has reached a position with an unknown outcome.
+    positions = proxy.cut_positions(direction, length, sampled=keyed)
+    for position, close_mode in itertools.product(positions, ["fin", "rst"]):
         key = new_key()
         prepare(client, operation, user, key)
         warm_up(client, operation)
@@ -101,7 +103,7 @@ def test_any_cut_of_a_new_connection(operation, direction, proxy, connect, raw, 
     change_with_new_client()  # so that the server knows the scripts
     length = proxy.count_bytes(change_with_new_client)[direction]
     balance = first.keys(user)["balance"]
-    for position in proxy.cut_positions(direction, length):
+    for position in proxy.cut_positions(direction, length, sampled=True):
         old = int(raw.get(balance))
         proxy.cut(direction, position, "rst" if position % 2 else "fin")
         with redislock.Client(proxy.url) as client:

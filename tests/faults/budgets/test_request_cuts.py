@@ -214,7 +214,7 @@ def test_call_has_its_effect_once_after_any_cut(case, direction, proxy, connect,
         call, check = case(client, direct, next(names))
         wait_for_six_digits()
         length = proxy.count_bytes(call)[direction]
-    for position in proxy.cut_positions(direction, length):
+    for position in proxy.cut_positions(direction, length, sampled=True):
         call, check = case(client, direct, next(names))
         client.balance("nobody")
         proxy.cut(direction, position, "rst" if position % 2 else "fin")

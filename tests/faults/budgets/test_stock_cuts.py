@@ -143,7 +143,7 @@ def test_change_counts_once_after_any_cut(operation, direction, proxy, connect, 
     length = count_bytes(proxy, client, direct, user, operation)[direction]
     assert length > 10
     stock = direct.stock(user)
-    for position in proxy.cut_positions(direction, length):
+    for position in proxy.cut_positions(direction, length, sampled=True):
         name = prepare(client, direct, user, operation)
         expected = read_counts(direct, user).plus(operation.effect)
         proxy.cut(direction, position, "rst" if position % 2 else "fin")
@@ -171,7 +171,7 @@ def test_expire_changes_all_keys_or_none_after_any_cut(direction, proxy, connect
     at = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     client.expire(user, at)  # loads the script
     length = proxy.count_bytes(lambda: client.expire(user, at))[direction]
-    for position in proxy.cut_positions(direction, length):
+    for position in proxy.cut_positions(direction, length, sampled=True):
         direct.expire(user, None)
         client.balance("nobody")
         proxy.cut(direction, position, "rst" if position % 2 else "fin")

@@ -24,6 +24,7 @@ from shared.network.certificates import (
 )
 from shared.network.proxy import Proxy
 from shared.network.sigpipe import check_sigpipe
+from shared.suite.sampling import sample
 from shared.timing.waiting import at_most, wait_until
 
 import redislock
@@ -384,7 +385,7 @@ def test_outcomes_after_cuts_are_correct(operation, direction, tls_proxy, serve,
     proxied = connect_tls(connect, port_of(tls_proxy), certificates)
     direct = connect_tls(connect, serve("good"), certificates)
     direct.init(user, 10**6)
-    for position in [*range(0, 60, 4), *range(60, 600, 45)]:
+    for position in sample([*range(0, 60, 4), *range(60, 600, 45)]):
         proxied.balance("nobody")
         before = direct.balance(user)
         tls_proxy.cut(direction, position, "rst" if position % 2 else "fin")

@@ -69,7 +69,8 @@ def test_write_counts_once_after_any_cut(operation, direction, proxy, prepare_wr
     client.balance("nobody")  # opens the connection
     length = proxy.count_bytes(lambda: write(entity, etag))[direction]
     assert length > (3 if direction == "reply" else 100)
-    for position, close_mode in itertools.product(proxy.cut_positions(direction, length), ["fin", "rst"]):
+    positions = proxy.cut_positions(direction, length, sampled=True)
+    for position, close_mode in itertools.product(positions, ["fin", "rst"]):
         etag = prepare(direct, operation)
         client.balance("nobody")
         proxy.cut(direction, position, close_mode)

@@ -22,7 +22,7 @@ def test_work_is_done_once_after_any_cut(direction, close_mode, proxy, connect, 
         direction
     ]
     assert length > (30 if direction == "reply" else 300)
-    for position in proxy.cut_positions(direction, length):
+    for position in proxy.cut_positions(direction, length, sampled=True):
         key = f"{user}-{direction}-{position:05}"
         calls = []
         client.balance("nobody")

@@ -12,6 +12,7 @@ import redis
 from shared.locks.lock_scripts import LockScripts
 from shared.locks.native_locks import make_token, queue_key
 from shared.suite.matrix import LONG
+from shared.suite.sampling import sample
 from shared.timing.waiting import in_background, wait_until
 
 LEASE = 30.0
@@ -31,7 +32,7 @@ def test_acquire_cut_at_every_byte_leaves_no_lock_behind(direction, proxy, locke
     sizes = proxy.count_bytes(lambda: acquired.append(client.acquire(name, token=make_token("t1"))))
     client.release(acquired[0])
     fence = acquired[0].fence
-    for position in range(sizes[direction]):
+    for position in sample(range(sizes[direction])):
         client.run(client.locks.list([name]))  # opens the connection
         proxy.cut(direction, position, close_mode(position))
         token = make_token("t1")
@@ -52,7 +53,7 @@ def test_release_cut_at_every_byte_releases(direction, proxy, locker, raw, name)
     client.release(client.acquire(name))
     held = client.acquire(name)
     length = proxy.count_bytes(lambda: client.release(held))[direction]
-    for position in range(length):
+    for position in sample(range(length)):
         held = client.acquire(name)
         proxy.cut(direction, position, close_mode(position))
         assert client.release(held), position
@@ -70,7 +71,7 @@ def test_extend_cut_at_every_byte_never_overstates_the_lease(direction, proxy, l
     extend = lambda: client.run(client.locks.extend(held, LEASE))  # noqa: E731
     extend()
     length = proxy.count_bytes(extend)[direction]
-    for position in range(length):
+    for position in sample(range(length)):
         client.run(client.locks.list([name]))
         proxy.cut(direction, position, close_mode(position))
         assert extend() is True

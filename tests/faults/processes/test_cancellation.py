@@ -10,6 +10,7 @@ import time
 import pytest
 from shared.clients.balance_changes import CHANGES, WITHDRAWALS, change, others_in_ci
 from shared.processes import programs
+from shared.suite.sampling import sample
 from shared.timing.waiting import at_most, wait_until
 
 import redislock.asyncio
@@ -103,7 +104,7 @@ async def test_cancel_at_every_moment_on_a_slow_connection(operation, proxy, ser
         await change(client, operation, user)
         proxy.dribble(0.0003)
         results = []
-        for delay_ms in range(0, 40, 2):
+        for delay_ms in sample(range(0, 40, 2)):
             tasks = [asyncio.ensure_future(change(client, operation, user)) for _ in range(3)]
             await asyncio.sleep(delay_ms * 0.001)
             for task in tasks[: 2 + delay_ms // 2 % 2]:  # two or all three

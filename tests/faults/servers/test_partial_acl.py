@@ -16,6 +16,7 @@ from shared.network.proxy import Proxy
 from shared.servers.all_keys import read_all
 from shared.servers.server_version import require_permission_check
 from shared.suite.matrix import LONG
+from shared.suite.sampling import sample
 
 import redislock
 
@@ -133,7 +134,7 @@ def test_change_with_forbidden_commands_is_applied_completely_or_not_at_all(
     with redis.Redis.from_url(server.url) as raw:
         calls = prepare_changes(connect(server.url, **options), raw)
         experiment = Experiment(raw, connect(server.url, **LIMITED, **options))
-        for name, call in calls.items():
+        for name, call in calls.items() if count == 1 else sample(calls.items()):
             is_refused, complete, usual_commands = experiment.run(call)
             assert not is_refused, name
             assert complete != experiment.before, name

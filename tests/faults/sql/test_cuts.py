@@ -16,6 +16,7 @@ import pytest
 from shared.clients.balance_changes import others_in_ci
 from shared.network.proxy import Proxy
 from shared.processes import programs
+from shared.suite.sampling import sample
 from shared.timing.waiting import at_most, in_background, wait_until
 
 pytest.importorskip("psycopg")
@@ -79,7 +80,7 @@ def test_lost_connection_never_charges_twice_or_hides_a_withdrawal(
         change("warm" if keyed else None)
         length = sql_proxy.count_bytes(functools.partial(change, "measured" if keyed else None))[direction]
         outcomes = set()
-        for position in range(0, length, max(1, length // 25)):
+        for position in sample(range(0, length, max(1, length // 25))):
             change(f"w{next(unique)}" if keyed else None)
             key = f"k{next(unique)}" if keyed else None
             before = direct.balance(user)

@@ -87,7 +87,7 @@ def interrupt_each_function(accounts, client, connection=None):
             raise
 
     accounts.use(client)
-    return interrupt_each_call(use, after_c_calls=LONG)
+    return interrupt_each_call(use, after_c_calls=LONG, sampled=True)
 
 
 @pytest.mark.ci

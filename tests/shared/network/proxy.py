@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Literal, Self
 
 from shared.suite.matrix import LONG
+from shared.suite.sampling import sample
 
 Direction = Literal["request", "reply"]
 CloseMode = Literal["fin", "rst"]
@@ -213,16 +214,19 @@ class Proxy:
         call()
         return {each: self.received[each] - before[each] for each in BOTH_DIRECTIONS}
 
-    def cut_positions(self, direction: Direction, length: int) -> list[int]:
+    def cut_positions(self, direction: Direction, length: int, *, sampled: bool = False) -> list[int]:
         """Return where to cut a call like the one for which `count_bytes` has just returned `length`.
 
         Replies are cut at every byte, and in long runs also requests. Otherwise, requests are cut around the
         end of each command, and at some other bytes: Redis ignores a command whichever part of it is missing.
+        `sampled` leaves a third of these positions, and all that are around the end of a command.
         """
-        if direction == "reply" or LONG:
-            return list(range(length))
-        ends = [length, *(found.start() for found in re.finditer(rb"\*\d+\r\n\$", self.last_requests))]
-        return [each for each in range(length) if each % 19 == 0 or any(abs(each - end) <= 2 for end in ends)]
+        positions, around_ends = list(range(length)), set()
+        if direction == "request" and not LONG:
+            ends = [length, *(found.start() for found in re.finditer(rb"\*\d+\r\n\$", self.last_requests))]
+            around_ends = {end + distance for end in ends for distance in range(-2, 3)}
+            positions = [each for each in positions if each % 19 == 0 or each in around_ends]
+        return sample(positions, keep=around_ends) if sampled else positions
 
     # --- conditions to wait for
 

@@ -1,1 +1,1 @@
-"""How the tests run: the choice of cases, defaults, and the repetition after a pause."""
+"""How the tests run: the choice of cases and points, defaults, and the repetition after a pause."""

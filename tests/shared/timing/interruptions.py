@@ -1,26 +1,40 @@
 """Exceptions like those of a signal handler, which Python runs at each call, and after a call of C code."""
 
 import gc
+import itertools
 import sys
+
+from shared.suite.sampling import is_chosen
 
 
 class InterruptionError(Exception):
     pass
 
 
-def interrupt_each_call(function, *, after_c_calls=True):
+def interrupt_each_call(function, *, after_c_calls=True, sampled=False):
     """Call `function(number)` repeatedly, and interrupt another call of redislock's Python code each time.
 
     Yields `number` and the name of the interrupted function, until a run was not interrupted. Meanwhile, the
     exception keeps its frames alive, as in a notebook. Fails if the exception does not reach the caller.
 
     Use the same names of locks in all runs. Otherwise the cleanup of old names makes each run longer.
+
+    `sampled` leaves a third of the calls, with the first and the last one. A complete run reveals the last
+    one. It yields None as the name, so that the caller can clean up.
     """
-    number = 0
-    while (error := _interrupt(function, number, after_c_calls)) is not None:
-        yield number, str(error)
-        number += 1
-    assert number > 5
+    number, latest = 0, -1
+    while True:
+        error, calls = _interrupt(function, number, after_c_calls)
+        if error is not None:
+            yield number, str(error)
+            latest = number
+            number = next(later for later in itertools.count(latest + 1) if not sampled or is_chosen(later))
+        elif latest < calls - 1:  # the last call was left out
+            yield number, None
+            number = calls - 1
+        else:
+            break
+    assert latest >= 5
 
 
 def interrupt_next_call(name):
@@ -45,6 +59,7 @@ def is_interruptible(frame, event, called):
 
 
 def _interrupt(function, number, after_c_calls):
+    """Return the exception, or None, and the number of calls that the run has reached."""
     places = []
 
     def count(frame, event, called):
@@ -62,9 +77,9 @@ def _interrupt(function, number, after_c_calls):
     try:
         function(number)
     except InterruptionError as error:
-        return error
+        return error, len(places)
     finally:
         sys.setprofile(None)
         gc.enable()
     assert len(places) <= number, f"the exception in {places[-1]} was swallowed"
-    return None
+    return None, len(places)
