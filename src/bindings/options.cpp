@@ -2,9 +2,9 @@
 #include <pybind11/stl.h>
 #include <pybind11/typing.h>
 
+#include "bindings/allowed_servers.hpp"
 #include "bindings/bindings.hpp"
 #include "client/backend_factory.hpp"
-#include "engine/connections/allowed_servers.hpp"
 #include "wire/stray_characters.hpp"
 #include "wire/url.hpp"
 
@@ -90,15 +90,15 @@ void reset_statistics(const client_options& options) {
     options.outage->counts->lost = 0;
 }
 
-// (address, number, service), see `engine::database_address`. Paths are bytes that need not be UTF-8.
+// (address, number, service), see `database_address`. Paths are bytes that need not be UTF-8.
 using database_tuple = std::tuple<py::str, std::optional<std::int64_t>, std::string>;
 
-engine::database_address to_database(const database_tuple& database) {
+database_address to_database(const database_tuple& database) {
     const auto& [address, number, service] = database;
     return {py::module_::import("os").attr("fsencode")(address).cast<std::string>(), number, service};
 }
 
-std::vector<database_tuple> to_tuples(const std::vector<engine::database_address>& databases) {
+std::vector<database_tuple> to_tuples(const std::vector<database_address>& databases) {
     const py::object decode = py::module_::import("os").attr("fsdecode");
     std::vector<database_tuple> tuples;
     tuples.reserve(databases.size());
@@ -108,26 +108,22 @@ std::vector<database_tuple> to_tuples(const std::vector<engine::database_address
 }
 
 void check_protection(const client_options& options) {
-    if (const auto refusal = engine::refuse_unless_allowed(options.server)) raise(*refusal);
+    if (const auto refusal = refuse_unless_allowed(options.server)) raise(*refusal);
 }
 
 void register_allowed_servers(py::module_& m) {
     m.def(
-        "allow_database",
-        [](const database_tuple& database) { engine::allow_database(to_database(database)); }, "database"_a,
-        "Allow (address, number, service). The number None stands for all databases.");
+        "allow_database", [](const database_tuple& database) { allow_database(to_database(database)); },
+        "database"_a, "Allow (address, number, service). The number None stands for all databases.");
     m.def(
-        "revoke_database",
-        [](const database_tuple& database) { engine::revoke_database(to_database(database)); }, "database"_a,
-        "Undo one call of `allow_database`.");
-    m.def(
-        "allowed_databases", [] { return to_tuples(engine::allowed_databases()); },
-        "Return what is allowed now.");
-    m.def("protect_other_servers", &engine::protect_other_servers, "advice"_a,
+        "revoke_database", [](const database_tuple& database) { revoke_database(to_database(database)); },
+        "database"_a, "Undo one call of `allow_database`.");
+    m.def("allowed_databases", [] { return to_tuples(allowed_databases()); }, "Return what is allowed now.");
+    m.def("protect_other_servers", &protect_other_servers, "advice"_a,
           "Let the clients of this process change only allowed databases; None: all.\n\n"
           "Elsewhere, calls that begin a change, acquire a lock, refund, delete or unlock then raise\n"
           "ConfigurationError with `advice`, after the handshake. Calls that read or finish something work.");
-    m.def("count_refusals", &engine::count_refusals, "Return how many calls were refused so far, by URL.");
+    m.def("count_refusals", &count_refusals, "Return how many calls were refused so far, by URL.");
 }
 
 void register_credentials(py::module_& m) {
@@ -215,11 +211,10 @@ template <class Class>
 void define_protection_methods(Class& options) {
     options
         .def(
-            "databases",
-            [](const client_options& self) { return to_tuples(engine::databases_of(self.server)); },
+            "databases", [](const client_options& self) { return to_tuples(databases_of(self.server)); },
             "Return the URL's databases for `allow_database`; none for memory://.")
         .def(
-            "was_allowed", [](const client_options& self) { return engine::was_allowed(self.server); },
+            "was_allowed", [](const client_options& self) { return was_allowed(self.server); },
             "Return whether `allow_database` was ever called for each of these.")
         .def("check_protection", &check_protection,
              "Raise ConfigurationError if the protection refuses changes.");

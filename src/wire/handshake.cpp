@@ -172,6 +172,12 @@ void add_kill(commands& out, const lost_client& lost) {
     else out.add("CLIENT", "KILL", "ID", lost.id, "ADDR", lost.address);
 }
 
+bool is_address_of_unix_socket(std::string_view client_address, const std::string& path) {
+    const std::string on_redis = path + ":0";
+    const std::string on_valkey = "[" + on_redis + "]:0";
+    return client_address == on_redis || client_address == on_valkey;
+}
+
 // Not 0 replicas, which Kvrocks refuses.
 void add_wait_check(commands& out) { out.add("WAIT", 1, 1); }
 

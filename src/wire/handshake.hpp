@@ -60,6 +60,10 @@ commands make_auth(const login& login);
 /// Appends CLIENT KILL for a lost connection.
 void add_kill(commands& out, const lost_client& lost);
 
+/// Whether the server has reported this address for a client of the Unix socket at `path`. If so, the client
+/// is connected to the server itself, and not to a proxy.
+bool is_address_of_unix_socket(std::string_view client_address, const std::string& path);
+
 /// Appends a WAIT that ends at once, to find out whether the server allows this command.
 void add_wait_check(commands& out);
 /// Fails if the reply to this WAIT shows that changes cannot wait for replicas on this server.

@@ -1,26 +1,18 @@
 #include "engine/connections/admission.hpp"
 
+#include <atomic>
 #include <utility>
-
-#include "engine/connections/allowed_servers.hpp"
-#include "engine/connections/connection.hpp"
-#include "engine/operations/router.hpp"
 
 namespace redislock::engine {
 namespace {
 
+constinit std::atomic<server_guard> current_guard = nullptr;
+
 // The client's URL counts, not the address of a node that the client has discovered.
 std::optional<error> find_protection(const pending_request& request, const endpoint& server) {
-    if (!request.begins_or_removes()) return std::nullopt;
-    return refuse_unless_allowed(server.router == nullptr ? server.settings
-                                                          : server.router->client_settings());
-}
-
-// An untrusted node is checked again for each request, because the cluster may list it by then.
-bool is_trusted(connection& target, endpoint& server) {
-    bool& trusted = target.admission.is_trusted;
-    if (!trusted) trusted = server.router == nullptr || server.router->may_use(server, target.node_id());
-    return trusted;
+    const server_guard guard = current_guard.load(std::memory_order_acquire);
+    if (guard == nullptr || !request.begins_or_removes()) return std::nullopt;
+    return guard(server.router == nullptr ? server.settings : server.router->client_settings());
 }
 
 admission check_eviction(const pending_request& request, connection& target, endpoint& server,
@@ -38,11 +30,13 @@ admission check_eviction(const pending_request& request, connection& target, end
 
 }  // namespace
 
+void set_server_guard(server_guard guard) noexcept { current_guard = guard; }
+
 admission admit(const pending_request& request, connection& target, endpoint& server, engine::loop& loop) {
     if (request.options.about_cluster) return {};
     if (auto refusal = find_protection(request, server))
         return {admission::verdict::refuse, std::move(refusal)};
-    if (!is_trusted(target, server)) {
+    if (!target.admission.node.accepts(server, target.node_id())) {
         return {admission::verdict::untrusted_node,
                 error{errc::connection_lost, server.router->on_untrusted(server)}};
     }

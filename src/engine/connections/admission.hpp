@@ -1,7 +1,7 @@
 // The one step that decides whether a request may be written to a connection that is ready. Its rules, in
 // this order:
 //
-// 1. In a test run, requests that begin or remove something go only to test servers (allowed_servers.hpp).
+// 1. In a test run, requests that begin or remove something go only to test servers (`server_guard`).
 // 2. A node that the cluster's map does not trust gets only the client's questions (`router::may_use`).
 // 3. A server that evicts keys gets nothing that begins something (eviction.hpp).
 // 4. A change that cannot be repeated does not queue behind a renewal that is overdue (`inbox`).
@@ -12,14 +12,12 @@
 #include <cstdint>
 #include <optional>
 
+#include "engine/connections/connection.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/loop/pending_request.hpp"
 #include "types/error.hpp"
 
 namespace redislock::engine {
-
-class connection;
-struct endpoint;
 
 struct admission {
     enum class verdict : std::uint8_t {
@@ -32,11 +30,10 @@ struct admission {
     std::optional<error> reason = std::nullopt;
 };
 
-/// What `admit` remembers about one connection.
-struct admission_state {
-    bool is_trusted = false;       ///< `router::may_use` has accepted the connection's node id
-    request_ptr eviction_reading;  ///< the last one on this connection, or null
-};
+/// Returns an error if a client with these settings must not begin or remove anything. Must be thread-safe.
+using server_guard = std::optional<error> (*)(const wire::options& client);
+/// For all clients of the process. At first, there is no guard.
+void set_server_guard(server_guard guard) noexcept;
 
 /// May buffer a reading of the eviction policy on the connection, so the caller must flush it.
 admission admit(const pending_request& request, connection& target, endpoint& server, engine::loop& loop);

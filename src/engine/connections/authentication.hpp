@@ -33,8 +33,6 @@ public:
     /// A request that sends the newest login on an open connection.
     request_ptr make_request();
 
-    bool asked_again = false;  ///< the server has refused the first login of this connection
-
 private:
     void on_wake() override;
     void on_complete(pending_request& request) override;

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "engine/connections/connection.hpp"
-
 namespace redislock::engine {
 namespace {
 

@@ -6,14 +6,13 @@
 #include <memory>
 #include <vector>
 
+#include "engine/connections/endpoint.hpp"
 #include "engine/loop/loop.hpp"
 #include "wire/options.hpp"
 #include "wire/resolve.hpp"
 #include "wire/transport.hpp"
 
 namespace redislock::engine {
-
-struct endpoint;
 
 class connector_owner {
 public:

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "engine/connections/admission.hpp"
 #include "engine/connections/shared_channel.hpp"
 #include "engine/operations/router.hpp"
 
@@ -54,7 +55,7 @@ void exclusive_channel::on_replies(connection& connection, request_ptr request) 
         request->fail({errc::connection_lost, refusal->text});
         return;
     }
-    if (!connection.trusted()) {
+    if (connection.leads_to_former_master()) {
         broken_ = true;
         fail_unanswered(*request, "the server is no longer the master");
         return;

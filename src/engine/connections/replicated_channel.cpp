@@ -94,8 +94,7 @@ void replicated_channel::confirm(answered_request answered, const pending_reques
         const auto confirmed = check_acks(first, wait_reply, request.options.acks);
         if (confirmed) request.finish();
         else request.fail(confirmed.error());
-    } else if (!wait_reply.is_failure() && endpoint_.router != nullptr && endpoint_.router->has_others() &&
-               slot_of(request) != slot_of(wait)) {
+    } else if (!wait_reply.is_failure() && endpoint_.can_fail_over() && slot_of(request) != slot_of(wait)) {
         answered_.push_back(std::move(answered));  // needs another WAIT, with the SET in another slot
         loop_.mark_dirty(*this);
     } else {

@@ -1,7 +1,6 @@
 #include "engine/connections/server_backend.hpp"
 
 #include "engine/connections/server_subscription.hpp"
-#include "wire/server_error.hpp"
 
 namespace redislock::engine {
 namespace {
@@ -9,22 +8,6 @@ namespace {
 constexpr nanos lost_after = 250 * millisecond;  // before a server that holds no slots counts as lost
 
 }  // namespace
-
-bool endpoint::seems_unusable(const error& reason) const noexcept {
-    return !ever_connected && (!wire::is_full(reason.message) || open.empty());
-}
-
-result<endpoint> make_endpoint(wire::options settings, std::shared_ptr<engine::outage> outage) {
-    endpoint endpoint;
-    if (settings.scheme == wire::scheme::tls) {
-        auto tls = wire::tls_context::make(settings);
-        if (!tls) return tls.error();
-        endpoint.tls = std::move(*tls);
-    }
-    endpoint.settings = std::move(settings);
-    endpoint.outage = std::move(outage);
-    return endpoint;
-}
 
 result<std::unique_ptr<server_backend>> server_backend::make(engine::loop& loop, wire::options settings,
                                                              std::shared_ptr<engine::outage> outage) {
@@ -39,7 +22,7 @@ server_backend::server_backend(engine::loop& loop, engine::endpoint endpoint)
       shared_(loop, endpoint_),
       replicated_(loop, endpoint_),
       liveness_(loop, endpoint_, shared_) {
-    endpoint_.liveness = &liveness_;
+    endpoint_.start_liveness_check = [this] { liveness_.start(); };
     if (endpoint_.settings.fail_fast) endpoint_.shared = &shared_;
 }
 
@@ -64,18 +47,18 @@ std::deque<request_ptr> server_backend::take_queued() {
 }
 
 void server_backend::distrust_connections() {
-    for (connection* open_connection : endpoint_.open) open_connection->distrust();
+    for (connection* open_connection : endpoint_.open) open_connection->on_master_replaced();
 }
 
 void server_backend::check_connections_again() {
-    for (connection* open_connection : endpoint_.open) open_connection->admission.is_trusted = false;
+    for (connection* open_connection : endpoint_.open) open_connection->admission.node.forget();
 }
 
 void server_backend::close_silent_connections() {
     const nanos now = loop_.now();
     for (connection* open_connection : endpoint_.open) {
         const nanos since = open_connection->unanswered_since();
-        if (since != never && now - since > lost_after) open_connection->distrust();
+        if (since != never && now - since > lost_after) open_connection->on_master_replaced();
     }
 }
 

@@ -57,7 +57,4 @@ private:
     liveness_check liveness_;
 };
 
-/// Loads the certificates that the connections of a client share.
-result<endpoint> make_endpoint(wire::options settings, std::shared_ptr<engine::outage> outage);
-
 }  // namespace redislock::engine

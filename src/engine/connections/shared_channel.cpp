@@ -1,8 +1,9 @@
 #include "engine/connections/shared_channel.hpp"
 
 #include <algorithm>
-
 #include <utility>
+
+#include "engine/connections/admission.hpp"
 #include "engine/operations/router.hpp"
 
 namespace redislock::engine {
@@ -227,7 +228,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         repeat(std::move(request));
         return;
     }
-    if (!connection.trusted() && !request->delivery.abandoned) {
+    if (connection.leads_to_former_master() && !request->delivery.abandoned) {
         std::deque<request_ptr> unanswered;
         request->replies.clear();
         unanswered.push_back(std::move(request));
@@ -262,8 +263,7 @@ bool shared_channel::handle_failures(connection& connection, request_ptr& reques
     }
     // The replicated channel repeats the requests before this WAIT.
     if (refusal && request->is_wait() && refusal->kind == wire::refusal::kind::unavailable) {
-        const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
-        if (has_others) endpoint_.router->on_refusal(endpoint_, *refusal);
+        if (endpoint_.can_fail_over()) endpoint_.router->on_refusal(endpoint_, *refusal);
         else look_for_master(connection, *refusal);
     }
     const auto failed_with = [&](std::string_view code) {
@@ -298,10 +298,10 @@ void shared_channel::look_for_master(connection& connection, const wire::refusal
     replace(connection);
 }
 
-// A connection that is still being opened is not replaced, unless it is distrusted. Otherwise, with slow DNS,
-// no attempt might ever finish.
+// A connection that is still being opened is not replaced, unless it leads to a former master. Otherwise,
+// with slow DNS, no attempt might ever finish.
 void shared_channel::reconnect() {
-    if (is_ready() || (connection_ && !connection_->trusted())) replace(*connection_);
+    if (is_ready() || (connection_ && connection_->leads_to_former_master())) replace(*connection_);
 }
 
 // The server has applied nothing, so the request may be repeated whatever its resend policy is. Other

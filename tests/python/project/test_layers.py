@@ -4,6 +4,7 @@ import-linter checks the Python layers.
 """
 
 import ast
+import graphlib
 import re
 from pathlib import Path
 
@@ -89,6 +90,16 @@ def test_folder_of_the_engine_includes_only_lower_folders(folder):
     ]
     assert includes
     assert [(file, header) for file, header in includes if header.split("/")[1] not in allowed] == []
+
+
+def test_includes_of_the_connections_have_no_cycle():
+    uses = {}  # a header and its source file count as one
+    for each in (SRC / "engine" / "connections").iterdir():
+        headers = [Path(quoted) for quoted, _ in INCLUDE.findall(each.read_text(encoding="utf-8"))]
+        others = {header.stem for header in headers if header.parent.name == "connections"} - {each.stem}
+        uses.setdefault(each.stem, set()).update(others)
+    order = list(graphlib.TopologicalSorter(uses).static_order())  # raises CycleError
+    assert order.index("endpoint") < order.index("connection") < order.index("admission")
 
 
 def test_headers_do_not_include_hiredis():

@@ -1,5 +1,5 @@
 // The servers that a test run may change. While the protection is on, all other servers get no request with
-// the intent `begin` or `remove`. admission.hpp applies this rule.
+// the intent `begin` or `remove`. `engine::admit` asks `refuse_unless_allowed`.
 //
 // All functions are thread-safe, and look up no host name. They use no mutex, because a forked child
 // inherits the protection, and shares the list with its parent.
@@ -14,7 +14,7 @@
 #include "types/error.hpp"
 #include "wire/options.hpp"
 
-namespace redislock::engine {
+namespace redislock::bindings {
 
 struct database_address {
     std::string address;                 ///< "host:port", or the path of a Unix socket
@@ -43,4 +43,4 @@ std::optional<error> refuse_unless_allowed(const wire::options& client);
 /// The refusals in this process, by the URL without its password.
 std::map<std::string, std::int64_t> count_refusals();
 
-}  // namespace redislock::engine
+}  // namespace redislock::bindings

@@ -1,4 +1,4 @@
-#include "engine/connections/allowed_servers.hpp"
+#include "bindings/allowed_servers.hpp"
 
 #include <sys/mman.h>
 
@@ -9,7 +9,9 @@
 #include <new>
 #include <string_view>
 
-namespace redislock::engine {
+#include "engine/connections/admission.hpp"
+
+namespace redislock::bindings {
 namespace {
 
 // A list with a counter for each key. Entries are never removed, so that threads can read them without a
@@ -160,6 +162,7 @@ bool was_allowed(const wire::options& client) {
 
 void protect_other_servers(const std::optional<std::string>& advice) {
     permissions();  // before any child is forked
+    engine::set_server_guard(refuse_unless_allowed);
     current_advice = advice ? &find_or_add(advice_texts, *advice).key : nullptr;
 }
 
@@ -179,4 +182,4 @@ std::map<std::string, std::int64_t> count_refusals() {
     return counts;
 }
 
-}  // namespace redislock::engine
+}  // namespace redislock::bindings
