@@ -260,7 +260,7 @@ void routed_backend::apply(const route_change& change) {
         loop_.log(log_level::info,
                   nodes_[successor].name() + " replaces the master " + nodes_[old_master].name());
     }
-    for (const node_number node : change.distrusted) nodes_[node].distrust_connections();
+    for (const node_number node : change.distrusted) nodes_[node].discard_replies();
     demoted_.insert(demoted_.end(), change.demoted.begin(), change.demoted.end());
     if (!change.demoted.empty()) wake_at(loop_.now() + read_time);
     for (const node_number node : change.rechecked) nodes_[node].check_connections_again();
@@ -330,8 +330,7 @@ void routed_backend::wake_at(nanos at) {
 void routed_backend::on_timer() {
     const nanos now = loop_.now();
     for (const node_number old_master : std::exchange(demoted_, {})) {
-        if (!std::ranges::contains(locator_->masters(), old_master))
-            nodes_[old_master].distrust_connections();
+        if (!std::ranges::contains(locator_->masters(), old_master)) nodes_[old_master].discard_replies();
     }
     for (auto& delayed : std::exchange(delayed_, {})) {
         if (delayed.at > now) {

@@ -36,7 +36,7 @@ admission admit(const pending_request& request, connection& target, endpoint& se
     if (request.options.about_cluster) return {};
     if (auto refusal = find_protection(request, server))
         return {admission::verdict::refuse, std::move(refusal)};
-    if (!target.admission.node.accepts(server, target.node_id())) {
+    if (!target.admission.node.check(server, target.node_id())) {
         return {admission::verdict::untrusted_node,
                 error{errc::connection_lost, server.router->on_untrusted(server)}};
     }

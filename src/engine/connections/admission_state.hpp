@@ -13,8 +13,9 @@ namespace redislock::engine {
 class node_check {
 public:
     bool is_accepted() const noexcept { return is_accepted_; }
-    /// A node that was not accepted is checked again each time, because the cluster may list it by then.
-    bool accepts(endpoint& server, const std::optional<std::string>& node_id) {
+    /// Returns `is_accepted`. Asks the router again unless it has accepted the node, because the cluster may
+    /// list the node by then.
+    bool check(endpoint& server, const std::optional<std::string>& node_id) {
         if (!is_accepted_) is_accepted_ = server.router == nullptr || server.router->may_use(server, node_id);
         return is_accepted_;
     }

@@ -185,8 +185,8 @@ void connection::retire(nanos grace) {
     loop_.timers().arm(*this, loop_.now() + grace);
 }
 
-void connection::on_master_replaced() {
-    leads_to_former_master_ = true;
+void connection::discard_replies() {
+    discards_replies_ = true;
     retired_ = true;
     const nanos close_at = loop_.now() + max_refusal_delay;
     if (ready()) loop_.timers().arm(*this, close_at);
@@ -197,7 +197,7 @@ void connection::on_master_replaced() {
 
 // The time of a retired connection is over.
 void connection::on_timer() {
-    if (!leads_to_former_master_ && has_waiters(in_flight_)) loop_.timers().arm(*this, loop_.now() + grace_);
+    if (!discards_replies_ && has_waiters(in_flight_)) loop_.timers().arm(*this, loop_.now() + grace_);
     else close({errc::connection_failed, "the server stopped responding"});
 }
 
@@ -207,14 +207,14 @@ void connection::on_closed_by_peer(const error& reason) {
     const bool has_ended_on_server =
         reason.code == errc::connection_failed &&
         wire::is_address_of_unix_socket(findings_.client.address, transport_->socket().peer_path());
-    if (has_ended_on_server) end(reason);
+    if (has_ended_on_server) close_without_kill(reason);
     else close(reason);
 }
 
 void connection::close(const error& reason) {
     if (state_ == state::closed) return;
     remember_lost_client();
-    end(reason);
+    close_without_kill(reason);
 }
 
 void connection::remember_lost_client() {
@@ -224,7 +224,7 @@ void connection::remember_lost_client() {
     endpoint_.lost.add(findings_.client, loop_);
 }
 
-void connection::end(const error& reason) {
+void connection::close_without_kill(const error& reason) {
     // Servers and proxies close idle connections, which is no outage.
     if (!retired_ && (!ready() || !in_flight_.empty()))
         endpoint_.outage->begin(loop_, exclusive_ ? outage::failure::exclusive : outage::failure::all,

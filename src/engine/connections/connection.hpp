@@ -58,11 +58,11 @@ public:
     /// Why the connection is not ready.
     const std::string& last_error() const noexcept { return opener_.last_error(); }
     bool empty() const noexcept { return in_flight_.empty(); }
-    /// These three are those of `polled_transport`.
+    /// See `polled_transport` for these three.
     bool congested() const noexcept { return transport_ && transport_->congested(); }
     nanos last_reply_at() const noexcept { return transport_ ? transport_->last_reply_at() : 0; }
     nanos last_active_at() const noexcept { return transport_ ? transport_->last_active_at() : 0; }
-    /// These two are those of missing_replies.hpp.
+    /// See missing_replies.hpp for these two.
     nanos unanswered_since() const noexcept { return engine::unanswered_since(in_flight_); }
     nanos abandoned_change_sent_at() const noexcept { return engine::abandoned_change_sent_at(in_flight_); }
 
@@ -73,8 +73,10 @@ public:
     void write_raw(std::string_view bytes);
     /// Buffers CLIENT KILL for `endpoint::lost`, if more were lost since this connection has last sent it.
     void kill_lost_clients();
+    /// Writes what is buffered. Does nothing unless the connection is ready.
     void flush();
-    /// Closes the connection. Calls on_lost before it returns.
+    /// Closes the connection, and adds it to `endpoint::lost` if a change may still arrive. Calls on_lost
+    /// before it returns.
     void close(const error& reason);
     /// Checks whether the server has closed a connection that was idle. Call this before writing, because
     /// writing to a closed connection makes the outcome unknown.
@@ -103,10 +105,11 @@ public:
     /// `grace` if nobody waits for the missing replies.
     void retire(nanos grace);
     bool retired() const noexcept { return retired_; }
-    /// Call this if the server is no longer the master: it may discard the changes that it still
-    /// acknowledges. The connection closes soon.
-    void on_master_replaced();
-    bool leads_to_former_master() const noexcept { return leads_to_former_master_; }
+    /// Call this if the server is no longer a master with slots: it may lose the changes that it still
+    /// acknowledges. The connection closes soon, and until then its owner must treat answered requests as
+    /// unanswered.
+    void discard_replies();
+    bool discards_replies() const noexcept { return discards_replies_; }
     /// Tells the owner, see `connection_owner::on_left_topology`.
     void on_left_topology() { owner_->on_left_topology(*this); }
 
@@ -122,7 +125,7 @@ private:
     void on_closed_by_peer(const error& reason) override;
     void on_invalid_reply(const error& reason) override { close(reason); }
     void remember_lost_client();
-    void end(const error& reason);
+    void close_without_kill(const error& reason);
     silence_facts silence() const noexcept;
     void check_silence();
     void on_timer() override;
@@ -156,7 +159,7 @@ private:
     reply_timer reply_timer_{*this};
     bool retired_ = false;
     nanos grace_ = 0;  // see `retire`
-    bool leads_to_former_master_ = false;
+    bool discards_replies_ = false;
 };
 
 }  // namespace redislock::engine

@@ -55,7 +55,7 @@ void exclusive_channel::on_replies(connection& connection, request_ptr request) 
         request->fail({errc::connection_lost, refusal->text});
         return;
     }
-    if (connection.leads_to_former_master()) {
+    if (connection.discards_replies()) {
         broken_ = true;
         fail_unanswered(*request, "the server is no longer the master");
         return;

@@ -29,8 +29,7 @@ void liveness_check::on_replies(connection& /*connection*/, request_ptr request)
     // This server may refuse CLIENT KILL, too.
     if (reply.failed_with("BUSY") || wire::read_refusal(reply)) return;
     close_lost_connections();
-    if (!shared_.has_connection() && !connection_->leads_to_former_master())
-        shared_.use(std::move(connection_));
+    if (!shared_.has_connection() && !connection_->discards_replies()) shared_.use(std::move(connection_));
 }
 
 void liveness_check::on_lost(connection& /*connection*/, const error& /*reason*/,

@@ -177,7 +177,7 @@ void opener::finish_handshake() {
         fail({errc::connection_failed, endpoint_.settings.redacted() + " is not the master"});
     } else {
         store_in_endpoint(*handshake);
-        hand_over(*handshake);
+        succeed(*handshake);
     }
 }
 
@@ -200,7 +200,7 @@ void opener::store_in_endpoint(const wire::handshake_result& handshake) {
     endpoint_.ever_connected = true;
 }
 
-void opener::hand_over(const wire::handshake_result& handshake) {
+void opener::succeed(const wire::handshake_result& handshake) {
     // With NAT or a proxy, the server sees another address than the local one.
     std::string address =
         handshake.address.empty() ? transport_->socket().local_address() : handshake.address;

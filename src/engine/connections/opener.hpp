@@ -48,8 +48,8 @@ public:
     const std::string& last_error() const noexcept { return last_error_.message; }
     /// Call this when `login` has an answer.
     void on_login_answer();
-    /// The attempt must not succeed any more. Its timer now expires at `at`, and a handshake that is answered
-    /// ends with `reason`.
+    /// The attempt must not succeed any more: a handshake that is answered ends with `reason`. The present
+    /// step times out at `at`; an attempt that has not begun begins then.
     void reject(error reason, nanos at);
     /// Ends the attempt, without calling `on_end`.
     void stop() noexcept;
@@ -71,7 +71,7 @@ private:
     void finish_handshake();
     void on_refusal(const error& reason);
     void store_in_endpoint(const wire::handshake_result& handshake);
-    void hand_over(const wire::handshake_result& handshake);
+    void succeed(const wire::handshake_result& handshake);
     void renew_timeout();
     error explain_closing(error reason) const;
     void fail(const error& reason);

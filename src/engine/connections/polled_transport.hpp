@@ -2,7 +2,6 @@
 #pragma once
 
 #include <memory>
-#include <string_view>
 
 #include "engine/connections/endpoint.hpp"
 #include "engine/loop/loop.hpp"

@@ -46,8 +46,8 @@ std::deque<request_ptr> server_backend::take_queued() {
     return queued;
 }
 
-void server_backend::distrust_connections() {
-    for (connection* open_connection : endpoint_.open) open_connection->on_master_replaced();
+void server_backend::discard_replies() {
+    for (connection* open_connection : endpoint_.open) open_connection->discard_replies();
 }
 
 void server_backend::check_connections_again() {
@@ -58,7 +58,7 @@ void server_backend::close_silent_connections() {
     const nanos now = loop_.now();
     for (connection* open_connection : endpoint_.open) {
         const nanos since = open_connection->unanswered_since();
-        if (since != never && now - since > lost_after) open_connection->on_master_replaced();
+        if (since != never && now - since > lost_after) open_connection->discard_replies();
     }
 }
 

@@ -34,9 +34,8 @@ public:
     engine::endpoint& endpoint() noexcept { return endpoint_; }
     /// Removes and returns the requests that are not in flight.
     std::deque<request_ptr> take_queued();
-    /// Call this if the server is no longer the master: it may discard the changes that it still
-    /// acknowledges.
-    void distrust_connections();
+    /// Call this if the server is no longer the master. See `connection::discard_replies`.
+    void discard_replies();
     /// Call this if `router::may_use` may have a new answer.
     void check_connections_again();
     /// Call this if the server has no slots any more, for example because it was removed.

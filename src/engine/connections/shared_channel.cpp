@@ -228,7 +228,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         repeat(std::move(request));
         return;
     }
-    if (connection.leads_to_former_master() && !request->delivery.abandoned) {
+    if (connection.discards_replies() && !request->delivery.abandoned) {
         std::deque<request_ptr> unanswered;
         request->replies.clear();
         unanswered.push_back(std::move(request));
@@ -298,10 +298,10 @@ void shared_channel::look_for_master(connection& connection, const wire::refusal
     replace(connection);
 }
 
-// A connection that is still being opened is not replaced, unless it leads to a former master. Otherwise,
+// A connection that is still being opened is not replaced, unless it discards replies. Otherwise,
 // with slow DNS, no attempt might ever finish.
 void shared_channel::reconnect() {
-    if (is_ready() || (connection_ && connection_->leads_to_former_master())) replace(*connection_);
+    if (is_ready() || (connection_ && connection_->discards_replies())) replace(*connection_);
 }
 
 // The server has applied nothing, so the request may be repeated whatever its resend policy is. Other

@@ -94,10 +94,10 @@ def test_folder_of_the_engine_includes_only_lower_folders(folder):
 
 def test_includes_of_the_connections_have_no_cycle():
     uses = {}  # a header and its source file count as one
-    for each in (SRC / "engine" / "connections").iterdir():
-        headers = [Path(quoted) for quoted, _ in INCLUDE.findall(each.read_text(encoding="utf-8"))]
-        others = {header.stem for header in headers if header.parent.name == "connections"} - {each.stem}
-        uses.setdefault(each.stem, set()).update(others)
+    for source in (SRC / "engine" / "connections").iterdir():
+        headers = [Path(quoted) for quoted, _ in INCLUDE.findall(source.read_text(encoding="utf-8"))]
+        others = {header.stem for header in headers if header.parent.name == "connections"} - {source.stem}
+        uses.setdefault(source.stem, set()).update(others)
     order = list(graphlib.TopologicalSorter(uses).static_order())  # raises CycleError
     assert order.index("endpoint") < order.index("connection") < order.index("admission")
 
