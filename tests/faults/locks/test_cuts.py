@@ -22,6 +22,11 @@ def close_mode(position):
     return "rst" if position % 2 else "fin"
 
 
+def sample_bytes(proxy, direction, length):
+    """Return a third of all bytes, and those around the end of each command."""
+    return sample(range(length), keep=proxy.cut_positions(direction, length, sampled=True))
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("direction", ["request", "reply"])
 def test_acquire_cut_at_every_byte_leaves_no_lock_behind(direction, proxy, locker, raw, name):
@@ -32,7 +37,7 @@ def test_acquire_cut_at_every_byte_leaves_no_lock_behind(direction, proxy, locke
     sizes = proxy.count_bytes(lambda: acquired.append(client.acquire(name, token=make_token("t1"))))
     client.release(acquired[0])
     fence = acquired[0].fence
-    for position in sample(range(sizes[direction])):
+    for position in sample_bytes(proxy, direction, sizes[direction]):
         client.run(client.locks.list([name]))  # opens the connection
         proxy.cut(direction, position, close_mode(position))
         token = make_token("t1")
@@ -53,7 +58,7 @@ def test_release_cut_at_every_byte_releases(direction, proxy, locker, raw, name)
     client.release(client.acquire(name))
     held = client.acquire(name)
     length = proxy.count_bytes(lambda: client.release(held))[direction]
-    for position in sample(range(length)):
+    for position in sample_bytes(proxy, direction, length):
         held = client.acquire(name)
         proxy.cut(direction, position, close_mode(position))
         assert client.release(held), position
@@ -71,7 +76,7 @@ def test_extend_cut_at_every_byte_never_overstates_the_lease(direction, proxy, l
     extend = lambda: client.run(client.locks.extend(held, LEASE))  # noqa: E731
     extend()
     length = proxy.count_bytes(extend)[direction]
-    for position in sample(range(length)):
+    for position in sample_bytes(proxy, direction, length):
         client.run(client.locks.list([name]))
         proxy.cut(direction, position, close_mode(position))
         assert extend() is True
