@@ -14,7 +14,8 @@ def connect_redis(server):
 def busy_server(server, raw):
     """Keep the server busy with an endless script."""
     raw.config_set("lua-time-limit", 1)
-    with connect_redis(server) as other:
+    # By default, redis-py would wait only 5 s for the script's end.
+    with redis.Redis.from_url(server.url, socket_timeout=None) as other:
         script = in_background(lambda: other.eval("while true do end", 0))
         wait_until(lambda: is_busy(raw))
         yield
