@@ -141,7 +141,7 @@ def test_calls_may_wait_longer_than_the_timeout_while_others_end(callers, bank):
     assert report.latency.max > 0.5
 
 
-def test_pause_of_the_whole_process_is_no_failure():
+def test_pauses_of_the_whole_process_are_no_failure():
     program = programs.start_python("""
         import time, redislock
         from redislock.testing import check_strategy
@@ -157,9 +157,11 @@ def test_pause_of_the_whole_process_is_no_failure():
     """)
     for _ in range(3):
         program.stdout.readline()
-    os.kill(program.pid, signal.SIGSTOP)
-    time.sleep(0.7)
-    os.kill(program.pid, signal.SIGCONT)
+    for _ in range(2):
+        os.kill(program.pid, signal.SIGSTOP)
+        time.sleep(0.7)
+        os.kill(program.pid, signal.SIGCONT)
+        time.sleep(0.002)  # enough to check the timeout, but not to end the call
     programs.finish(program)
 
 
