@@ -7,21 +7,21 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # each Monday, because the job `tests` installs the newest packages
+    - cron: "17 2 * * *" # each night: all steps of .ci/run
+    - cron: "17 4 * * 1" # each Monday: its long checks, and the other jobs, because they install the newest packages
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.event_name }}-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.event.schedule }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
-  everything:
-    if: github.event_name != 'schedule' # its versions are fixed
+  checks:
     runs-on: ubuntu-24.04
     container: gcc:16
-    timeout-minutes: 180 # so that .ci/run stops a hanging step first, and names it
+    timeout-minutes: 360 # so that .ci/run stops a hanging step first, and names it
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -33,9 +33,15 @@ jobs:
       # In a container, the script `pip` names the interpreter by a path that exists only on the runner.
       - run: python -m pip install 'cmake>=4.4'
       # As root, it installs missing system packages.
-      - run: bash .ci/run
+      - if: github.event_name != 'schedule'
+        run: bash .ci/run
+      - if: github.event.schedule == '17 2 * * *'
+        run: bash .ci/run all
+      - if: github.event.schedule == '17 4 * * 1'
+        run: REDISLOCK_LONG=1 CI_STEP_SECONDS=9000 bash .ci/run
 
   tests:
+    if: github.event.schedule != '17 2 * * *'
     name: tests on Python ${{ matrix.python }}, ${{ matrix.os }}
     runs-on: ${{ matrix.os }}
     container: ${{ startsWith(matrix.os, 'ubuntu') && 'gcc:16' || '' }}
@@ -58,9 +64,10 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: uv venv --managed-python --seed .venv
       # Without constraints.txt, to find the releases of other packages that break something.
-      - run: tools/install-servers redis postgresql && . .venv/bin/activate && pip install '.[test]' && pytest
+      - run: tools/install-servers redis postgresql && . .venv/bin/activate && pip install '.[test]' && pytest tests
 
   compose:
+    if: github.event.schedule != '17 2 * * *'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     defaults:

@@ -7,7 +7,7 @@ import os
 
 from shared.suite.matrix import LONG, SEED
 
-# Whether only a third of the tests that are marked `ci` run. The step `asan_python` of .ci/run sets this.
+# Whether only a third of the tests that are marked `ci` run. The step `asan_rest` of .ci/run sets this.
 SAMPLES_TESTS = os.environ.get("REDISLOCK_TEST_THIRD") == "1"
 # With one offset for both, a sweep would get the same points whenever it is among the chosen tests.
 _OFFSET_OF_POINTS = SEED // 3 if SAMPLES_TESTS else SEED
