@@ -215,6 +215,7 @@ void register_results(py::module_& m);
 void register_operation(py::module_& m);
 void register_accounts(py::module_& m);
 void register_coordination(py::module_& m);
+void register_place_in_line(py::module_& m);
 void register_thread_driver(py::module_& m);
 void register_loop_driver(py::module_& m);
 void register_asyncio_driver(py::module_& m);

@@ -40,6 +40,7 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     register_operation(m);
     register_accounts(m);
     register_coordination(m);
+    register_place_in_line(m);
     register_thread_driver(m);
     register_loop_driver(m);
     register_asyncio_driver(m);

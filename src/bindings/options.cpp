@@ -265,6 +265,8 @@ void register_options(py::module_& m) {
                                [](const client_options& self) { return seconds(self.server.timeout); })
         .def_property_readonly("max_connections",
                                [](const client_options& self) { return self.server.max_connections; })
+        .def_property_readonly("max_contenders",
+                               [](const client_options& self) { return self.server.max_contenders; })
         .def_property_readonly(
             "is_cluster",
             [](const client_options& self) { return self.server.deployment == wire::deployment::cluster; },

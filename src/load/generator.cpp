@@ -61,7 +61,8 @@ public:
     virtual_user(generator& run, std::uint64_t seed)
         : operation_of(never, engine::intent::begin),
           random(seed),
-          withdrawal_ctx(run.reactor_->loop(), run.reactor_->server(), run.reactor_->connections()),
+          withdrawal_ctx(run.reactor_->loop(), run.reactor_->server(), run.reactor_->connections(),
+                         run.reactor_->lines()),
           run_(run) {}
 
     random_source random;

@@ -67,6 +67,7 @@ memory_backend::memory_backend(engine::loop& loop, std::shared_ptr<server> serve
       server_(std::move(server)),
       name_(options.redacted()),
       max_exclusive_(options.max_connections),
+      max_contenders_(options.max_contenders),
       shared_(loop_, server_, name_) {}
 
 std::unique_ptr<engine::channel> memory_backend::make_exclusive(std::string_view /*key*/) {

@@ -42,7 +42,7 @@ private:
 
 class memory_backend final : public engine::backend {
 public:
-    /// Of `options`, only the URL and `max_connections` are used.
+    /// Of `options`, only the URL, `max_connections` and `max_contenders` are used.
     static std::unique_ptr<engine::backend> make(engine::loop& loop, std::shared_ptr<server> server,
                                                  const wire::options& options);
 
@@ -51,6 +51,7 @@ public:
     std::unique_ptr<engine::subscription> subscribe(std::string channel,
                                                     engine::subscriber& subscriber) override;
     std::uint32_t max_exclusive() const noexcept override { return max_exclusive_; }
+    std::uint32_t max_contenders() const noexcept override { return max_contenders_; }
     bool is_in_memory() const noexcept override { return true; }
     std::string name() const override { return name_; }
 
@@ -61,6 +62,7 @@ private:
     std::shared_ptr<server> server_;
     std::string name_;
     std::uint32_t max_exclusive_;
+    std::uint32_t max_contenders_;
     memory_channel shared_;
 };
 

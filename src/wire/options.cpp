@@ -108,6 +108,11 @@ result<done> set_max_connections(options& settings, std::string_view /*name*/, s
                        "max_connections must be an integer from 1 to 10000");
 }
 
+result<done> set_max_contenders(options& settings, std::string_view /*name*/, std::string_view text) {
+    return set_integer(settings.max_contenders, text, 1, 1'000'000,
+                       "max_contenders must be an integer from 1 to 1000000; the highest lifts the limit");
+}
+
 result<done> set_acks(options& settings, std::string_view /*name*/, std::string_view text) {
     if (text != "0" && settings.scheme == scheme::memory)
         return configuration_error("acks must be 0 with memory://, which has no replicas");
@@ -233,6 +238,7 @@ constexpr auto known_options = std::to_array<known_option>({
     {"db", set_db},
     {"client_name", set_client_name},
     {"max_connections", set_max_connections},
+    {"max_contenders", set_max_contenders},
     {"fail_fast", set_flag<&options::fail_fast>},
     {"allow_eviction", set_flag<&options::allow_eviction>},
     {"acks", set_acks},
@@ -315,6 +321,7 @@ options options::destination() const {
     found.timeout = defaults.timeout;
     found.connect_timeout = defaults.connect_timeout;
     found.max_connections = defaults.max_connections;
+    found.max_contenders = defaults.max_contenders;
     found.fail_fast = defaults.fail_fast;
     found.allow_eviction = defaults.allow_eviction;
     found.acks = defaults.acks;

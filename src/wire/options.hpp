@@ -69,6 +69,7 @@ struct options {
     nanos timeout = 5 * second;          ///< total, per operation
     nanos connect_timeout = 0;           ///< per connection attempt; 0: same as timeout
     std::uint32_t max_connections = 64;  ///< exclusive connections, for WATCH
+    std::uint32_t max_contenders = defaults::max_contenders;  ///< see `engine::retry_lines`
     /// How many replicas must acknowledge each change. No value counts as 0, except for `health`.
     std::optional<std::uint32_t> acks;
     nanos acks_timeout = 1 * second;  ///< how long to wait for them

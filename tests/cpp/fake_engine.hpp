@@ -111,11 +111,13 @@ public:
         return nullptr;
     }
     std::uint32_t max_exclusive() const noexcept override { return limit; }
+    std::uint32_t max_contenders() const noexcept override { return contenders; }
     std::optional<std::uint32_t> default_acks() const noexcept override { return acks; }
     std::string name() const override { return "test"; }
 
     std::optional<std::uint32_t> acks;
     std::uint32_t limit = 2;
+    std::uint32_t contenders = defaults::max_contenders;
     int made = 0;                          ///< number of exclusive channels created so far
     std::vector<fake_channel*> exclusive;  ///< existing channels, oldest first
 

@@ -172,5 +172,17 @@ def test_asyncio_client_may_wait(run_patched):
     """)
 
 
+def test_calls_that_retry_do_not_wait_for_each_other(run_patched):
+    run_patched("""
+        def add(value):
+            eventlet.sleep(0.001)
+            return (value or 0) + 1
+
+        visits = redislock.Client(max_contenders=1).entity("visits")
+        list(eventlet.GreenPool().imap(lambda _: visits.update(add), range(8)))
+        assert visits.get().value == 8
+    """)
+
+
 def test_import_of_eventlet_changes_nothing(run_program):
     run_program(f"import eventlet\n{IMPORT}with client.lock('report'): client.once('a', ttl=60).run(int)")

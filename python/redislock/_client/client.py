@@ -315,8 +315,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Returns:
             A result with one of the statuses of `withdraw`, ``lock_busy`` (other callers held the lock
-            during the whole `wait`) or ``lock_lost`` (the lease ended before the change; nothing was
-            subtracted).
+            during the whole `wait`, or the call has waited behind others for too long; see the client's
+            `max_contenders`) or ``lock_lost`` (the lease ended before the change; nothing was subtracted).
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
@@ -354,7 +354,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Returns:
             A result with one of the statuses of `withdraw`, or ``conflict`` (another client changed the
-            account during every attempt).
+            account during every attempt, or the call has waited behind others for too long; see the client's
+            `max_contenders`).
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
@@ -525,7 +526,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Returns:
             A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``retry_later`` (see the
-            client's `backlog`), ``conflict`` (the balance changed during every attempt), ``lock_busy`` or
+            client's `backlog`), ``conflict`` (the balance changed during every attempt, or the call has
+            waited behind others for too long; see the client's `max_contenders`), ``lock_busy`` or
             ``lock_lost``.
 
         Raises:

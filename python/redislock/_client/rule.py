@@ -10,9 +10,9 @@ from typing import Any, Literal
 
 from redislock import _core
 from redislock._base.client_parts import ClientParts
-from redislock._base.durations import Seconds, deadline_of, seconds_until, to_seconds
+from redislock._base.durations import Seconds, seconds_until, to_seconds
 from redislock._base.errors import Error, ServerError
-from redislock._base.pauses import retry_pause
+from redislock._base.pauses import retry_pause, wait_in_line
 from redislock._base.result import Result
 from redislock._base.status import Status
 from redislock._base.text import Id
@@ -50,14 +50,20 @@ class RuleCall:
         self._acks = acks
         retries = overrides["max_retries"]
         self._max_retries = client._accounts.max_retries if retries is None else operator.index(retries)
+        self._timeout = client._options.timeout if timeout is None else to_seconds("timeout", timeout)
         self._started = time.monotonic()
-        self._deadline = deadline_of(timeout, client._options.timeout)
+        self._deadline = self._started + self._timeout
         self._attempts = 0
+        self._place: _core.PlaceInLine | None = None  # from the first conflict on
 
     def run(self) -> Result:
         """Change the balance, and return the result with the attempts and the time of the whole call."""
         needs_lock = self._strategy == "lock"
-        result = self._apply_rule_under_lock() if needs_lock else self._apply_rule(_NO_TOKEN)
+        try:
+            result = self._apply_rule_under_lock() if needs_lock else self._apply_rule(_NO_TOKEN)
+        finally:
+            if self._place is not None:
+                self._place.leave()
         return result._replace(attempts=max(1, self._attempts), elapsed=time.monotonic() - self._started)
 
     def _apply_rule(self, token: bytes) -> Result:
@@ -70,8 +76,20 @@ class RuleCall:
             result = self._commit(amount, balance, token)
             if result.status != "conflict" or self._attempts > self._max_retries:
                 return result
-            self._client._run(_core.Coordination.sleep(retry_pause(self._attempts)))
+            must_give_up = self._client._run(self._make_wait())
+            if must_give_up:
+                stored = self._find_stored_result()
+                return result if stored is None else stored
             self._client._coordination.count_retry()
+
+    def _make_wait(self) -> _core.Operation:
+        pause = retry_pause(self._attempts)
+        if self._strategy == "lock":  # the holder of the account's lock must not wait for others
+            return _core.Coordination.sleep(pause)
+        if self._place is None:
+            key = self._client._accounts.keys(self._user)["balance"].encode()
+            self._place = _core.PlaceInLine(key, "account", self._timeout)
+        return wait_in_line(self._place, pause, self._deadline)
 
     def _read_balance(self, *, continuing: bool) -> int | None:
         """Return the balance. None if the account is missing, or if the key has a stored result."""

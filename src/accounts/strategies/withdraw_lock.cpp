@@ -4,10 +4,9 @@
 // The class `withdrawal` reads, decides and lists the writes, as for `watch`. It leaves unusual cases to the
 // ledger, our general Lua code for balances: for example reserved money, and refusals that must be stored
 // for an idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
-#include <algorithm>
-
 #include "accounts/strategies/strategies.hpp"
 #include "accounts/strategies/support/account_lock.hpp"
+#include "engine/operations/retry_lines.hpp"
 
 namespace redislock::accounts {
 namespace {
@@ -20,6 +19,7 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
 outcome withdraw_under_lock(engine::context& ctx, const settings& settings, const change& change) {
     const withdrawal plan(ctx, settings, change, "lock");
     account_lock lock(ctx, settings, change);  // its destructor releases the lock after an error
+    engine::place_in_line place(lock.key, "account");
     for (std::uint32_t attempts = 1;; ++attempts) {
         // Step 1: acquire the lock. It expires after its lease, in case this process crashes.
         // `send_with_reads` appends these commands to the same round trip:
@@ -39,11 +39,19 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
             co_return with_attempts(co_await decide_and_write(lock, plan, attempt->replies), attempts);
 
         // Somebody else holds the lock. Try again after a random pause, which grows with each attempt.
+        // If `max_contenders` calls of this client are trying already, wait in line until one has ended.
         const nanos time_left = settings.lock_wait - ctx.elapsed();
         if (time_left <= 0) co_return with_attempts(receipt{status::lock_busy, {}}, attempts);
-        const nanos pause = ctx.loop().backoff(attempts - 1, min_lock_pause, max_lock_pause);
-        const auto slept = co_await ctx.sleep(std::min(pause, time_left));
-        if (!slept) co_return slept.error();
+        const engine::retry_times times{
+            .pause = ctx.loop().backoff(attempts - 1, min_lock_pause, max_lock_pause),
+            .patience = engine::patience_of(ctx.timeout(), ctx.elapsed()),
+            .last_attempt_in = time_left};
+        const auto next = co_await place.wait(ctx, times);
+        if (!next) co_return next.error();
+        if (*next == engine::after_wait::give_up) {
+            place.leave();
+            co_return with_attempts(co_await plan.give_up(ctx, status::lock_busy), attempts);
+        }
     }
 }
 

@@ -67,10 +67,15 @@ engine::begins<receipt> withdraw_watch(engine::context& ctx, const settings& set
         if (!tries_again) co_return with_attempts(*decided, attempts);
 
         // Step 4: after a conflict, start again after a random pause, which grows with each attempt.
+        // If `max_contenders` calls of this client are trying already, wait in line until one has ended.
         const nanos pause =
             ctx.loop().backoff(attempts - 1, defaults::min_conflict_pause, defaults::max_conflict_pause);
-        const auto slept = co_await ctx.sleep(pause);
-        if (!slept) co_return slept.error();
+        const auto next = co_await connection.wait_to_retry(pause);
+        if (!next) co_return next.error();
+        if (*next == engine::after_wait::give_up) {
+            connection.release();
+            co_return with_attempts(co_await plan.give_up(ctx, status::conflict), attempts);
+        }
     }
 }
 

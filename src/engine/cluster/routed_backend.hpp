@@ -41,6 +41,7 @@ public:
     std::unique_ptr<channel> make_exclusive(std::string_view key) override;
     std::unique_ptr<subscription> subscribe(std::string topic, engine::subscriber& receiver) override;
     std::uint32_t max_exclusive() const noexcept override { return common_.settings.max_connections; }
+    std::uint32_t max_contenders() const noexcept override { return common_.settings.max_contenders; }
     std::optional<std::uint32_t> default_acks() const noexcept override { return common_.settings.acks; }
     nanos acks_timeout() const noexcept override { return common_.settings.acks_timeout; }
     std::string name() const override { return common_.settings.redacted(); }

@@ -27,6 +27,7 @@ public:
     std::unique_ptr<subscription> subscribe(std::string channel, subscriber& subscriber) override;
     std::unique_ptr<subscription> subscribe(std::vector<std::string> channels, subscriber& subscriber);
     std::uint32_t max_exclusive() const noexcept override { return endpoint_.settings.max_connections; }
+    std::uint32_t max_contenders() const noexcept override { return endpoint_.settings.max_contenders; }
     std::optional<std::uint32_t> default_acks() const noexcept override { return endpoint_.settings.acks; }
     nanos acks_timeout() const noexcept override { return endpoint_.settings.acks_timeout; }
     std::string name() const override { return endpoint_.settings.redacted(); }

@@ -60,7 +60,7 @@ void reactor::submit(std::shared_ptr<operation> operation) {
     op.reactor_ = this;
     running_.push_back(std::move(operation));
     if (op.is_guest) ++guests_;
-    context& ctx = op.context_.emplace(loop_, *backend_, *connections_);
+    context& ctx = op.context_.emplace(loop_, *backend_, *connections_, *lines_);
     ctx.begin(op.timeout_, op.intent_, op.acks.value_or(backend_->default_acks().value_or(0)));
     ctx.keeps_waiting = op.keeps_waiting;
     ctx.inbox = inbox_.get();

@@ -15,6 +15,7 @@
 #include "engine/operations/connection_pool.hpp"
 #include "engine/operations/inbox.hpp"
 #include "engine/operations/operation.hpp"
+#include "engine/operations/retry_lines.hpp"
 
 namespace redislock::engine {
 
@@ -77,6 +78,7 @@ public:
     backend& server() noexcept { return *backend_; }
     engine::inbox& inbox() noexcept { return *inbox_; }
     connection_pool& connections() noexcept { return *connections_; }
+    retry_lines& lines() noexcept { return *lines_; }
 
     void abandon_after_fork() noexcept { loop_.poller().abandon_after_fork(); }
 
@@ -95,6 +97,7 @@ private:
     std::size_t guests_ = 0;  // in `running_`
     std::unique_ptr<backend> backend_;
     std::unique_ptr<connection_pool> connections_;
+    const std::shared_ptr<retry_lines> lines_ = std::make_shared<retry_lines>();
     std::vector<std::shared_ptr<operation>> running_;
     // Their coroutines have ended; they finish as soon as no coroutine runs.
     std::vector<operation*> completed_;

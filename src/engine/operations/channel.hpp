@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "engine/loop/pending_request.hpp"
+#include "types/defaults.hpp"
 #include "types/error.hpp"
 
 namespace redislock::engine {
@@ -93,6 +94,8 @@ public:
     virtual std::unique_ptr<subscription> subscribe(std::string channel, subscriber& subscriber) = 0;
     /// The maximum number of exclusive channels in use.
     virtual std::uint32_t max_exclusive() const noexcept = 0;
+    /// The maximum number of calls that retry on one key, see retry_lines.hpp.
+    virtual std::uint32_t max_contenders() const noexcept { return defaults::max_contenders; }
     /// How many replicas must acknowledge a change, unless the operation has a number of its own. No value
     /// if the user has given none.
     virtual std::optional<std::uint32_t> default_acks() const noexcept { return std::nullopt; }

@@ -199,7 +199,7 @@ void receive_wait::interrupt(errc reason) {
 }
 
 result<std::optional<std::string>> receive_wait::await_resume() {
-    if (interrupted_) return ctx_.interruption_error(*interrupted_, "waiting for a notification");
+    if (interrupted_) return ctx_.interruption_error(*interrupted_, std::string(condition_));
     return queue_->take();
 }
 

@@ -22,6 +22,7 @@ namespace redislock::engine {
 
 class context;
 class inbox;
+class retry_lines;
 
 /// Base of the awaitables below. Lives in the frame of the suspended coroutine.
 class wait {
@@ -138,8 +139,9 @@ private:
 
 class receive_wait final : public wait, private queue_listener, private timer {
 public:
-    receive_wait(context& ctx, std::shared_ptr<async_queue> queue, nanos timeout) noexcept
-        : wait(ctx), queue_(std::move(queue)), receive_timeout_(timeout) {}
+    receive_wait(context& ctx, std::shared_ptr<async_queue> queue, nanos timeout,
+                 std::string_view condition) noexcept
+        : wait(ctx), queue_(std::move(queue)), receive_timeout_(timeout), condition_(condition) {}
     ~receive_wait() override;
 
     void await_suspend(std::coroutine_handle<> handle);
@@ -153,6 +155,7 @@ private:
 
     std::shared_ptr<async_queue> queue_;
     nanos receive_timeout_;
+    std::string_view condition_;
 };
 
 /// What an operation has sent.
@@ -163,8 +166,8 @@ struct request_stats {
 
 class context final : private timer {
 public:
-    context(engine::loop& loop, backend& server, connection_pool& connections) noexcept
-        : loop_(loop), backend_(server), connections_(connections) {}
+    context(engine::loop& loop, backend& server, connection_pool& connections, retry_lines& lines) noexcept
+        : loop_(loop), backend_(server), connections_(connections), lines_(lines) {}
 
     /// Starts an operation with this total timeout. Its changes must be acknowledged by `acks` replicas.
     void begin(nanos timeout, engine::intent intent, std::uint32_t acks = 0);
@@ -235,9 +238,10 @@ public:
     connection_wait exclusive(std::string_view key) noexcept { return {*this, connections_, key}; }
     sleep_wait sleep(nanos duration) noexcept { return {*this, duration}; }
     /// The next message of `queue`, or nullopt after `timeout`. If the operation is interrupted, the message
-    /// stays in the queue.
-    receive_wait receive(std::shared_ptr<async_queue> queue, nanos timeout = never) noexcept {
-        return {*this, std::move(queue), timeout};
+    /// stays in the queue, and the error names `condition`, which must outlive the wait.
+    receive_wait receive(std::shared_ptr<async_queue> queue, nanos timeout = never,
+                         std::string_view condition = "waiting for a notification") noexcept {
+        return {*this, std::move(queue), timeout, condition};
     }
 
     /// True after a connection was lost before the reply to a change. If no later reply shows whether the
@@ -267,6 +271,7 @@ public:
 
     engine::loop& loop() noexcept { return loop_; }
     backend& server() const noexcept { return backend_; }
+    retry_lines& lines() const noexcept { return lines_; }
     engine::inbox* inbox = nullptr;  ///< of the reactor that runs the operation
 
 private:
@@ -283,6 +288,7 @@ private:
     engine::loop& loop_;
     backend& backend_;
     connection_pool& connections_;
+    retry_lines& lines_;
     wait* current_ = nullptr;
     std::optional<errc> interrupted_;
     nanos begun_at_ = 0;

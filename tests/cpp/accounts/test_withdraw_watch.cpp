@@ -310,6 +310,80 @@ TEST_F(watch_strategy, conflict_after_a_lost_reply_is_outcome_unknown) {
     EXPECT_NE(call->text().find("conflict"), std::string::npos) << call->text();
 }
 
+/// Both connections of the pool are in use. The first call is the only contender, and the second one waits.
+struct watch_in_line : watch_strategy {
+    watch_in_line() {
+        reactor.server->contenders = 1;
+        for (engine::fake_channel* connection : {&first, &last}) {
+            answer_on(*connection, read_replies(bulk("100")));
+            answer_on(*connection, conflict_replies(3));
+        }
+        reactor.pass(defaults::max_conflict_pause);
+    }
+    void answer_on(engine::fake_channel& connection, replies all) const {
+        connection.answer(std::move(all));
+        settle();
+    }
+    void settle() const {
+        for (int i = 0; i < 3; ++i) reactor.settle();
+    }
+
+    std::shared_ptr<strategy_call> contender = start("first");
+    engine::fake_channel& first = exclusive_connection();
+    std::shared_ptr<strategy_call> waiter = start("id");
+    engine::fake_channel& last = exclusive_connection();
+};
+
+TEST_F(watch_in_line, waiter_continues_while_the_contender_waits_for_replicas) {
+    // Only calls that begin from now on have `acks`.
+    reactor.server->acks = 1;
+    answer_on(first, read_replies(bulk("100")));
+    EXPECT_TRUE(last.sent.empty());
+    answer_on(first, exec_replies(3));
+    first.allows_wait = true;
+    const auto replicated = start("replicated");
+    answer_on(first, read_replies(bulk("97")));
+    answer_on(first, conflict_replies(3));
+    answer_on(last, read_replies(bulk("97")));
+    answer_on(last, exec_replies(3));
+    EXPECT_EQ(waiter->text(), "ok 94 (2 attempts)");
+
+    last.allows_wait = true;
+    const auto next = start("next");
+    answer_on(last, read_replies(bulk("94")));
+    answer_on(last, conflict_replies(3));
+    answer_on(first, read_replies(bulk("94")));
+    EXPECT_TRUE(last.sent.empty());
+    answer_on(first, exec_replies(3));
+    EXPECT_TRUE(first.oldest().contains("WAIT 1")) << first.oldest();
+    EXPECT_TRUE(last.oldest().starts_with("WATCH"));
+}
+
+// Otherwise calls that wait for this contender would keep all connections.
+TEST_F(watch_in_line, contender_that_loses_its_connection_leaves_the_line) {
+    const auto newcomer = start();
+    first.usable = false;
+    first.fail(errc::connection_lost, "gone");
+    settle();
+    answer_on(last, read_replies(bulk("100")));
+    answer_on(last, exec_replies(3));
+    EXPECT_EQ(waiter->text(), "ok 97 (2 attempts)");
+}
+
+TEST_F(watch_in_line, waiter_gives_up_if_its_key_has_no_stored_result) {
+    reactor.pass(4 * second);
+    EXPECT_TRUE(last.sent.empty());
+    EXPECT_EQ(reactor.shared().oldest(), "EXISTS p:{a}:once:id");
+    answer({number(0)});
+    EXPECT_EQ(waiter->text(), "conflict");
+}
+
+TEST_F(watch_in_line, waiter_claims_no_conflict_if_it_cannot_read_the_stored_result) {
+    reactor.pass(4 * second);
+    reactor.pass(second);
+    EXPECT_EQ(waiter->code(), "timed_out");
+}
+
 TEST_F(watch_strategy, refused_transaction_returns_the_cause) {
     auto call = start();
     answer_exclusive(read_replies(bulk("100")));

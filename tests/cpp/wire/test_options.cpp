@@ -39,6 +39,7 @@ TEST(options, tcp_url_sets_all_options) {
     EXPECT_EQ(settings.timeout, 5 * second);
     EXPECT_EQ(settings.effective_connect_timeout(), 5 * second);
     EXPECT_EQ(settings.max_connections, 64U);
+    EXPECT_EQ(settings.max_contenders, 8U);
     EXPECT_TRUE(settings.tls.verify_peer);
     EXPECT_TRUE(settings.tls.check_hostname);
 }
@@ -271,6 +272,8 @@ TEST(options, error_names_the_invalid_part) {
         {"redis://host?db=one", "db"},
         {"redis://host?max_connections=0", "max_connections"},
         {"redis://host?max_connections=10001", "max_connections"},
+        {"redis://host?max_contenders=0", "max_contenders"},
+        {"redis://host?max_contenders=1000001", "max_contenders"},
         {"redis://host?client_name=a%20b", "client_name"},
         {"redis://host?client_name=a%0ab", "client_name"},
         {"rediss://host?ssl_cert_reqs=optional", "ssl_cert_reqs"},
@@ -371,7 +374,8 @@ TEST(options, destination_contains_what_decides_where_requests_go) {
     const auto destination = parse("redis+sentinel://host:26379/one").destination();
     for (const char* url :
          {"redis+sentinel://host:26379/one?timeout=2", "redis+sentinel://host:26379/one?acks=1",
-          "redis+sentinel://host:26379/one?acks=0", "redis+sentinel://host:26379/one?client_name=x"})
+          "redis+sentinel://host:26379/one?acks=0", "redis+sentinel://host:26379/one?client_name=x",
+          "redis+sentinel://host:26379/one?max_contenders=1000000"})
         EXPECT_TRUE(parse(url).destination() == destination) << url;
     for (const char* url : {"redis+sentinel://host:26379/two", "redis+sentinel://host:26380/one",
                             "redis+sentinel://host:26379/one/1", "redis+sentinel://bob:pw@host:26379/one"})

@@ -223,6 +223,8 @@ INVALID_OPTIONS = [
     *(("db", value, TypeError) for value in [True, "1", 1.0]),
     *(("db", value, ValueError) for value in [-1, 10**7]),
     *(("max_connections", value, ValueError) for value in [0, -1, 10**6]),
+    *(("max_contenders", value, ValueError) for value in [0, -1, 10**6 + 1]),
+    *(("max_contenders", value, TypeError) for value in [True, "8", 8.0]),
     *(("username", value, TypeError) for value in [5, b"bob"]),
     *(("password", value, TypeError) for value in [5, b"pw"]),
     *(("client_name", value, ValueError) for value in ["a b", "a\nb", "jörg"]),

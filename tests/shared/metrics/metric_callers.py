@@ -115,7 +115,7 @@ class Callers:
             return (value or 0) + 1
 
         entity = self.client.entity(name)
-        self.calls["entity_get", "ok"] += 1
+        self.calls["entity_get", "ok"] += 2  # one for each attempt
         assert (await self.call("entity_put", entity.update(add))).value == 2
         with pytest.raises(redislock.ConcurrencyError):
             await self.runtime.result(entity.delete(if_match="outdated"))

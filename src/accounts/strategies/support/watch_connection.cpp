@@ -58,18 +58,30 @@ attempt_outcome watch_connection::run(std::function<attempt_outcome()> attempt) 
         if (step) {
             is_repeatable_ = true;
             auto ended = co_await attempt();
+            const bool is_decided = ended && *ended && (*ended)->status != status::conflict;
+            if (is_decided) place_.leave();  // the next call need not wait for the replicas
             if (!ended) step = ended.error();
-            else if (ctx_.acks() > 0 && *ended && (*ended)->status != status::conflict)
-                step = co_await wait_for_replicas();
+            else if (is_decided && ctx_.acks() > 0) step = co_await wait_for_replicas();
             if (step) co_return ended;
         }
         if (step.error().code != errc::connection_lost)
             co_return with_cause(std::move(step.error()), last_loss_);
         // Nothing was applied, or the next attempt finds the stored result.
-        connection_.release();
+        release();
         last_loss_ = step.error().message;
         ++losses_;
     }
+}
+
+engine::task<result<engine::after_wait>> watch_connection::wait_to_retry(nanos pause) {
+    const nanos patience = engine::patience_of(ctx_.timeout(), ctx_.elapsed());
+    return place_.wait(ctx_, {.pause = pause, .patience = patience});
+}
+
+// A contender without a connection could wait for one in vain, because the calls behind it keep theirs.
+void watch_connection::release() {
+    connection_.release();
+    place_.leave();
 }
 
 engine::task<result<done>> watch_connection::wait_for_server() {

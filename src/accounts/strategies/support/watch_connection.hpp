@@ -1,5 +1,5 @@
-// The connection of a caller that uses WATCH, for the strategy `watch`: lost connections, `acks`, and the
-// replies to EXEC.
+// The connection of a caller that uses WATCH, for the strategy `watch`: lost connections, `acks`, the
+// replies to EXEC, and the wait between attempts.
 #pragma once
 
 #include <cstdint>
@@ -8,6 +8,7 @@
 #include <string>
 
 #include "accounts/operations.hpp"
+#include "engine/operations/retry_lines.hpp"
 
 namespace redislock::accounts {
 
@@ -30,8 +31,10 @@ public:
     /// Runs an attempt, which uses the functions below. Runs it again on a new connection if this one is
     /// lost, unless this could withdraw twice. With `acks`, then waits for the replicas.
     attempt_outcome run(std::function<attempt_outcome()> attempt);
-    /// Returns the connection to the pool.
-    void release() { connection_.release(); }
+    /// Call this after a conflict, see `engine::place_in_line::wait`. The call keeps its connection.
+    engine::task<result<engine::after_wait>> wait_to_retry(nanos pause);
+    /// Returns the connection to the pool, and leaves the line.
+    void release();
 
     /// An empty request for WATCH and reads. It first ends an earlier WATCH.
     engine::request_ptr make_read();
@@ -50,6 +53,7 @@ private:
     engine::context& ctx_;
     const std::string& key_;
     engine::exclusive_connection connection_;
+    engine::place_in_line place_{key_, "account"};
     bool is_repeatable_ = true;  // false if a new attempt would not notice that the last one was applied
     std::uint32_t losses_ = 0;
     std::string last_loss_;

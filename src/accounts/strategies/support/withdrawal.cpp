@@ -104,6 +104,15 @@ outcome withdrawal::ask_ledger(engine::context& ctx, std::string_view lock_token
     return change_in_ledger(ctx, settings_, change_, -change_.amount, std::move(changing));
 }
 
+outcome withdrawal::give_up(engine::context& ctx, status refusal) const {
+    if (!has_idempotency_key()) co_return receipt{refusal, {}};
+    const std::string record = keys().record(change_.idempotency_key);
+    const auto stored_results = co_await ctx.execute(engine::resend::read, "EXISTS", record);
+    if (!stored_results) co_return stored_results.error();
+    if (stored_results->integer == 0) co_return receipt{refusal, {}};
+    co_return co_await ask_ledger(ctx, {});
+}
+
 outcome withdrawal::run_by_script(engine::context& ctx) const {
     return change_by_script(ctx, settings_, change_, -change_.amount, strategy_);
 }

@@ -64,6 +64,9 @@ public:
     /// Lets the ledger decide and withdraw, in one atomic step. With a `lock_token`, it does so only if this
     /// token holds the account's lock, and then releases the lock.
     outcome ask_ledger(engine::context& ctx, std::string_view lock_token) const;
+    /// Returns `refusal` for a call that has waited too long behind other calls, unless one of these or
+    /// another client has used its idempotency key meanwhile. Then it returns the stored result.
+    outcome give_up(engine::context& ctx, status refusal) const;
     /// Withdraws as the strategy `lua` does. This also loads its script if the server does not know it.
     outcome run_by_script(engine::context& ctx) const;
     /// Appends the call of withdraw_lua.lua to a transaction.
