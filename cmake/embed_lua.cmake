@@ -1,7 +1,8 @@
 # Runs at build time (cmake -P) and writes HEADER. It contains each script in FOLDER/scripts and FOLDER/strategies
-# as a constant of type redislock::engine::script, with the name of the file and the SHA-1 that EVALSHA needs. A line
-# "-- include PATH" is replaced with the file FOLDER/PATH.lua, unless the script has it already. Always quote
-# variables that contain a script: otherwise CMake interprets semicolons, brackets and backslashes.
+# as a constant of type redislock::engine::script, with the name of the file and the SHA-1 that EVALSHA needs, and
+# `all` points to these constants. A line "-- include PATH" is replaced with the file FOLDER/PATH.lua, unless the
+# script has it already. Always quote variables that contain a script: otherwise CMake interprets semicolons, brackets
+# and backslashes.
 
 cmake_minimum_required(VERSION 4.4) # a script does not inherit the policies of the project
 include("${CMAKE_CURRENT_LIST_DIR}/glob.cmake")
@@ -10,6 +11,7 @@ file(GLOB paths "${in_folder}/scripts/*.lua" "${in_folder}/strategies/*.lua") # 
 set(header "// Generated from the Lua files of src/${LAYER} by cmake/embed_lua.cmake. Do not edit.
 #pragma once
 
+#include <array>
 #include <string_view>
 
 #include \"engine/loop/script.hpp\"
@@ -20,6 +22,7 @@ namespace redislock::${LAYER}::scripts {
 using namespace std::string_view_literals;
 ")
 
+set(addresses "")
 foreach(path IN LISTS paths)
   cmake_path(GET path STEM name)
   if(NOT name MATCHES "^[a-z_][a-z0-9_]*$")
@@ -56,8 +59,12 @@ inline constexpr ::redislock::engine::script ${name}{
     \"${sha1}\",
     R\"lua(${body})lua\"sv};
 ")
+  list(APPEND addresses "&${name}")
 endforeach()
+list(JOIN addresses ", " addresses)
 string(APPEND header "
+inline constexpr std::array all{${addresses}};
+
 }  // namespace redislock::${LAYER}::scripts
 ")
 # An unchanged header keeps its time, so that nothing is compiled again.

@@ -1,7 +1,13 @@
 // redislock._core: the native part of the package. Private; users import `redislock`.
 #include <pybind11/typing.h>
 
+#include <string>
+
+#include "accounts/scripts.hpp"
 #include "bindings/bindings.hpp"
+#include "coordination/scripts.hpp"
+#include "locks/scripts.hpp"
+#include "relay/scripts.hpp"
 #include "types/defaults.hpp"
 #include "wire/build_info.hpp"
 
@@ -23,6 +29,19 @@ py::typing::Dict<py::str, py::float_> default_settings() {
                     "most_conflict_pause"_a = seconds(defaults::max_conflict_pause));
 }
 
+py::typing::Dict<py::str, py::str> script_names() {
+    py::typing::Dict<py::str, py::str> names;
+    const auto add_folder = [&names](const std::string& folder, const auto& embedded) {
+        for (const engine::script* script : embedded)
+            names[py::str(std::string(script->sha1))] = py::str(folder + "/" + std::string(script->name));
+    };
+    add_folder("accounts", accounts::scripts::all);
+    add_folder("coordination", coordination::scripts::all);
+    add_folder("locks", locks::scripts::all);
+    add_folder("relay", relay::scripts::all);
+    return names;
+}
+
 }  // namespace
 }  // namespace redislock::bindings
 
@@ -33,6 +52,8 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     m.def("build_info", &build_info, "Return the version and the features of this build.");
     m.def("default_settings", &default_settings,
           "Return the default of each setting by name; durations are in seconds.");
+    m.def("script_names", &script_names,
+          "Return the name of each Lua script by its SHA-1, such as 'locks/acquire'.");
     m.def("keep_imports", &keep_imports, "Keep what calls in finalizers need when imports no longer work.");
     register_fork_detector(m);
     register_options(m);
