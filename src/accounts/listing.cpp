@@ -10,6 +10,8 @@
 namespace redislock::accounts {
 namespace {
 
+constexpr std::string_view after_stem = ":limit:";  // in the key of a limit
+
 // The limit whose usage is stored in `key`. `rest` is its end: "PER:BUYER" or "PER:BUYER:BEGIN-END".
 std::optional<source> find_limit(const key_scheme& scheme, const account_keys& stock, std::string_view key,
                                  std::string_view rest) {
@@ -20,6 +22,17 @@ std::optional<source> find_limit(const key_scheme& scheme, const account_keys& s
     const auto period = begin && end ? std::optional(quota_period{*begin, *end}) : std::nullopt;
     auto limit = make_source(scheme, stock.name, kind, period, 0);
     return limit && limit->keys.balance == key ? std::optional(std::move(*limit)) : std::nullopt;
+}
+
+// The same for any stock of the scan. The name of a stock can also contain `after_stem`.
+std::optional<source> find_limit(const key_scheme& scheme, const limit_scan& scan, std::string_view key) {
+    for (auto at = key.find(after_stem); at != std::string_view::npos; at = key.find(after_stem, at + 1)) {
+        const auto stock = scan.stocks.find(key.substr(0, at));
+        if (stock == scan.stocks.end()) continue;
+        auto limit = find_limit(scheme, stock->second, key, key.substr(at + after_stem.size()));
+        if (limit) return limit;
+    }
+    return std::nullopt;
 }
 
 // Whether this is the change stream, one of its parts, or a key of its relays. A pattern like "{user}"
@@ -56,25 +69,34 @@ engine::reads<key_page> scan_accounts(engine::context& ctx, const key_scheme& sc
 }
 
 engine::removes<removal_step> remove_limits(engine::context& ctx, const settings& settings,
-                                            const account_keys& stock, const scan_ptr& scan) {
-    const std::string start = stock.stem + ":limit:";
-    const auto page = co_await read_page(ctx, quote_pattern(start) + "*", scan, hash_slot(stock.balance));
+                                            const limit_scan_ptr& scan) {
+    std::string pattern = "*:stock";
+    std::optional<std::uint16_t> only_slot;
+    if (scan->stocks.size() == 1) {
+        const account_keys& stock = scan->stocks.begin()->second;
+        pattern = quote_pattern(stock.stem);
+        only_slot = hash_slot(stock.balance);
+    }
+    pattern.append(after_stem).append("*");
+    const auto page = co_await read_page(ctx, std::move(pattern), scan->keys, only_slot);
     if (!page) co_return page.error();
-    std::vector<request> requests;
+    std::map<std::uint16_t, std::vector<request>> by_slot;
     for (const std::string_view key : page->names) {
-        auto limit = key.starts_with(start)
-                         ? find_limit(settings.client->scheme, stock, key, key.substr(start.size()))
-                         : std::nullopt;
+        auto limit = find_limit(settings.client->scheme, *scan, key);
         if (!limit) continue;
+        auto& requests = by_slot[hash_slot(key)];
         if (requests.empty() || requests.back().budgets.size() == max_accounts) requests.emplace_back();
         requests.back().budgets.emplace_back().sources.push_back(std::move(*limit));
     }
-    removal_step step;
-    step.scan = page->scan;
-    for (const auto& removal : requests) {
-        const auto removed = co_await remove(ctx, settings, removal);
-        if (!removed) co_return removed.error();
+    for (const auto& slot : by_slot) {
+        for (const auto& removal : slot.second) {
+            const auto removed = co_await remove(ctx, settings, removal);
+            if (!removed) co_return removed.error();
+        }
     }
+    scan->keys = page->scan;
+    removal_step step;
+    if (scan->keys) step.scan = scan;
     co_return step;
 }
 

@@ -1,6 +1,8 @@
-// Finds accounts, and the limits of a stock's buyers, in steps. `scan` is null for the first step.
+// Finds accounts, and the limits of the buyers of stocks, in steps.
 #pragma once
 
+#include <functional>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -19,16 +21,23 @@ struct key_page {
     scan_ptr scan;  ///< for the next step; null after the last one
 };
 
-/// Reads the next accounts whose name may begin with `start`.
+/// Reads the next accounts whose name may begin with `start`. `scan` is null for the first step.
 engine::reads<key_page> scan_accounts(engine::context& ctx, const key_scheme& scheme,
                                       const std::string& start, const scan_ptr& scan);
 
+/// One scan for the limits of several stocks.
+struct limit_scan {
+    std::map<std::string, account_keys, std::less<>> stocks;  ///< by their stems; at least one
+    scan_ptr keys;                                            ///< null before the first step
+};
+using limit_scan_ptr = std::shared_ptr<limit_scan>;
+
 struct removal_step : receipt {
-    scan_ptr scan;
+    limit_scan_ptr scan;  ///< for the next step; null after the last one
 };
 
-/// Removes the next limits of the buyers of a stock.
+/// Removes the next limits of the buyers of the scan's stocks.
 engine::removes<removal_step> remove_limits(engine::context& ctx, const settings& settings,
-                                            const account_keys& stock, const scan_ptr& scan);
+                                            const limit_scan_ptr& scan);
 
 }  // namespace redislock::accounts

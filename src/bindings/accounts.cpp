@@ -140,10 +140,16 @@ public:
         return make(timeout, accounts::add, std::move(settings), std::move(change));
     }
 
-    operation_ptr remove_limits(const py::object& stock, const std::optional<accounts::scan_ptr>& scan,
-                                const py::object& timeout) const {
-        return make<scan_of>(timeout, accounts::remove_limits, settings_, keys_of(stock),
-                             scan.value_or(nullptr));
+    operation_ptr remove_limits(const py::object& stock, const std::optional<accounts::limit_scan_ptr>& scan,
+                                const py::object& timeout, const py::args& other_stocks) const {
+        if (scan) return make<scan_of>(timeout, accounts::remove_limits, settings_, *scan);
+        auto first = std::make_shared<accounts::limit_scan>();
+        const auto add_stock = [&](const account_keys& keys) { first->stocks.emplace(keys.stem, keys); };
+        add_stock(keys_of(stock));
+        for (const py::handle other : other_stocks) {
+            add_stock(keys_of(py::reinterpret_borrow<py::object>(other)));
+        }
+        return make<scan_of>(timeout, accounts::remove_limits, settings_, std::move(first));
     }
 
     // ---- rules
@@ -283,7 +289,8 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
         .def("read_for_rule", &accounts_factory::read_for_rule, "user"_a, key, timeout,
              "Read the balance for a custom rule. The result is None if the rule must not run.")
         .def("delete_limits", &accounts_factory::remove_limits, "stock"_a, "scan"_a, timeout,
-             "Delete the next limits of buyers. The result is the Scan for the next step, or None.")
+             "Delete the next limits of the buyers of this stock, and of the stocks in `args`. The result\n"
+             "is the LimitScan for the next step, or None.")
         .def("quota", &accounts_factory::quota, "quota"_a, "cost"_a = 1, "only_peeks"_a = false, timeout,
              "Add to the usage of a quota. The result is a BudgetReply.")
         .def("check_budget", &accounts_factory::check_budget, "budget"_a,
@@ -326,6 +333,9 @@ void register_accounts(py::module_& m) {
     define_reply(m);
     py::class_<engine::key_scan, accounts::scan_ptr>(m, "Scan", py::is_final(),
                                                      "The state of a scan between its steps.")
+        .def("__reduce__", &reject_pickling);
+    py::class_<accounts::limit_scan, accounts::limit_scan_ptr>(m, "LimitScan", py::is_final(),
+                                                               "The same for the limits of stocks.")
         .def("__reduce__", &reject_pickling);
     const auto none = py::none();
     const accounts::settings settings;
