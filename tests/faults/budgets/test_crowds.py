@@ -230,10 +230,11 @@ def test_update_reads_again_after_its_wait(url, connect):
     client = connect(url)
     contender = start_contender("update", client)
     waiter = start_waiter("update", client)
-    waiter.allowed.release()
-    assert contender.finish().value == 1
-    assert waiter.finish().value == 2
-    assert waiter.attempts == 2
+    client.entity("hot").put(5)
+    contender.error = KeyError()
+    with pytest.raises(KeyError):
+        contender.finish()
+    assert (waiter.finish().value, waiter.attempts) == (6, 2)
 
 
 @both_calls
@@ -309,6 +310,8 @@ def test_calls_give_up_before_their_timeout_without_another_attempt(url, connect
     for result, status in ((busy, "lock_busy"), (change.finish(), "conflict")):
         assert (result.status, result.attempts) == (status, 1)
         assert 0.79 * TIMEOUT < result.elapsed < TIMEOUT
+        with pytest.raises(redislock.StatusError, match=IN_LINE):
+            result.raise_for_status()
     with pytest.raises(redislock.ConcurrencyError, match="waiting behind other calls for this entity"):
         update.finish()
     assert update.attempts == 1
@@ -393,17 +396,22 @@ async def test_crowd_needs_few_attempts(own_server, name):
 async def test_repeated_keys_pay_once_although_connections_are_cut(own_server, make_proxy, name):
     proxy = make_proxy(own_server)
     options = {"timeout": 60, "max_contenders": 2, "max_connections": 8, "max_retries": 1000, "lock_lease": 1}
+
+    async def pay(client, key):
+        while True:
+            with contextlib.suppress(redislock.OutcomeUnknownError):  # a conflict after a lost reply
+                result = await CALLS[name](client, key)
+                if result.status != "lock_lost":
+                    return result.raise_for_status().balance
+
     async with redislock.asyncio.Client(proxy.url, **options) as client:
         await client.init("crowded", 1000)
-        calls = [asyncio.create_task(CALLS[name](client, f"key-{number // 2}")) for number in range(200)]
+        calls = [asyncio.create_task(pay(client, f"key-{number // 2}")) for number in range(200)]
         for count, call in enumerate(asyncio.as_completed(calls)):
             await call
             if count in (0, 20, 40, 60):
                 proxy.cut_all()
-        for number, call in enumerate(calls):
-            if call.result().status == "lock_lost":  # in a pause of the machine
-                calls[number] = asyncio.create_task(CALLS[name](client, f"key-{number // 2}"))
-        balances = [(await call).raise_for_status().balance for call in calls]
+        balances = [call.result() for call in calls]
         assert await client.balance("crowded") == 900
     assert balances[::2] == balances[1::2]
     assert sorted(balances[::2]) == list(range(900, 1000))
