@@ -11,7 +11,7 @@ import time
 import weakref
 
 import pytest
-from shared.clients.adapters import on_server
+from shared.clients.adapters import combine_apis_with, on_server
 from shared.processes import programs
 from shared.timing.waiting import in_background, wait_until
 
@@ -85,9 +85,8 @@ async def test_repetition_does_not_wait(rt, line_up, own_raw):
 
 
 @pytest.mark.all_apis
+@pytest.mark.parametrize("api_and_backend", combine_apis_with("server")[1:], indirect=True)  # not threads
 async def test_cancelled_calls_pass_their_places_on(rt, line_up, own_raw):
-    if not hasattr(rt, "cancel"):
-        pytest.skip("threads cannot be cancelled")
     contender, first, second, third = await line_up(3)
     await rt.cancel(second)
     await rt.cancel(contender)
