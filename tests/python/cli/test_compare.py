@@ -3,6 +3,7 @@
 Exit codes: 1 money was lost, 2 usage or output error, 3 server error, 130 Ctrl-C.
 """
 
+import csv
 import datetime as dt
 import json
 import re
@@ -73,6 +74,7 @@ def test_json_report_is_complete(compare, server, out):
     assert 0 < report["round_trip"] < 1
     assert report["interrupted"] is False
     assert report["error"] is None
+    assert report["not_measured"] == []
     assert report["note"] is None
     [(name, lua)] = report["strategies"].items()
     assert name == "lua"
@@ -262,6 +264,41 @@ def test_server_dies_during_the_run(compare, on_progress, start_server, user, ou
     assert "lua" in read(out)["strategies"]
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("measured", "missing", "sentence"),
+    [
+        (["lua"], ["lock", "watch"], "Not measured: lock and watch."),
+        ([], ["lua", "lock", "watch"], "Not measured: lua, lock and watch."),
+    ],
+)
+def test_each_output_names_the_strategies_that_were_not_measured(
+    compare, on_progress, own_server, tmp_path, measured, missing, sentence
+):
+    on_progress.append(lambda each: each.strategy == missing[0] and own_server.running and own_server.kill())
+    files = {name: tmp_path / f"{name}.svg" for name in ("json", "csv", "html", "plot")}
+    arguments = [f"--{name}={file}" for name, file in files.items()]
+    output = compare("--strategies=lua,lock,watch", "--timeout=1", *arguments, url=own_server.url, code=FAULT)
+    for text in output.stdout, files["html"].read_text(encoding="utf-8"):
+        assert sentence in text
+        assert "No money was lost" not in text
+        assert re.findall(r"(\w[\w ,]*) lost no money", text) == measured
+    report = read(files["json"])
+    assert list(report["strategies"]) == measured
+    assert report["not_measured"] == [
+        {"strategy": name, "users": 16, "accounts": 1, "rtt": 0} for name in missing
+    ]
+    rows = csv.DictReader(files["csv"].read_text(encoding="utf-8").splitlines())
+    assert [(row["strategy"], row["consistency"], bool(row.get("lost"))) for row in rows] == [
+        *((name, "passed", True) for name in measured),
+        *((name, "not measured", False) for name in missing),
+    ]
+    if measured:
+        assert f"<!-- {sentence} -->" in files["plot"].read_text(encoding="utf-8")
+    else:
+        assert not files["plot"].exists()
+
+
 # --- signals
 
 
@@ -283,6 +320,12 @@ def test_ctrl_c_prints_the_results_so_far_and_deletes_the_keys(compare, on_progr
     assert "ended early by Ctrl-C" in output
     assert "passed" in output
     assert raw.keys(f"{user}*") == []
+
+
+def test_strategy_that_is_interrupted_in_its_warmup_was_not_measured(compare, on_progress):
+    on_progress.append(lambda progress: progress.phase == "warming" and signal.raise_signal(signal.SIGINT))
+    output = compare("--strategies", "lock,lua", "--warmup", "60", code=INTERRUPTED).stdout
+    assert output.endswith("ended early by Ctrl-C\n\nNot measured: lock and lua.\n")
 
 
 def test_exit_code_of_a_loss_takes_precedence_over_ctrl_c(compare, on_progress, raw, user):

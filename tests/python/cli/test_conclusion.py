@@ -147,6 +147,16 @@ def test_interrupted_comparison_only_names_losses():
     assert advise(cell(*LUA), cell(*LOCK), cell("naive", 99, lost=235_161), interrupted=True) == NAIVE
 
 
+def test_incomplete_sweep_says_where_each_strategy_was_not_measured():
+    grid, cells = [GridPoint(users) for users in (1, 2, 3)], [cell(*LUA, users=1)]
+    results = Results(load.LoadSettings(), grid, 1, cells, interrupted=True, strategies=["lua", "lock"])
+    assert list(conclude(results)) == [
+        ("Not measured: lock.", True),
+        ("Not measured (2 users and 3 users): lua.", True),
+        ("lua lost no money in the runs that were checked.", False),
+    ]
+
+
 def test_note_says_that_losses_are_summed():
     rounds = cell("naive", 99, 98, lost=5, notes=())
     assert advise(rounds) == "Do not use naive: it paid out 10 that it did not deduct."

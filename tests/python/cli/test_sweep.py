@@ -163,6 +163,8 @@ def test_ctrl_c_in_a_sweep_prints_the_results_so_far(compare, on_progress, raw, 
     assert comparison["interrupted"]
     assert [list(cell["strategies"]) for cell in comparison["cells"]] == [["lua", "lock"], ["lua"]]
     assert comparison["cells"][1]["strategies"]["lua"]["consistency"]["passed"]
+    assert comparison["not_measured"] == [{"strategy": "lock", "users": 4, "accounts": 1, "rtt": 0}]
+    assert "Not measured (4 users): lock." in result.stderr
     assert "Ended early" in page.read_text(encoding="utf-8")
     assert raw.keys(f"{user}*") == []
 
