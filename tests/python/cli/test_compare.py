@@ -231,6 +231,43 @@ def test_exit_code_of_a_loss_takes_precedence_over_a_failed_file(compare, on_pro
     compare("--strategies", "lua", "--csv", "/dev/full", code=REFUSED)
 
 
+# --- files of an earlier comparison
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        ("--users 0", USAGE),
+        ("--duration 0", USAGE),  # the parser refuses this
+        ("--colour red", USAGE),
+        ("--url redis://127.0.0.1:1", FAULT),
+    ],
+)
+def test_failed_start_leaves_no_file_of_an_earlier_comparison(compare, tmp_path, arguments, code):
+    files = {name: tmp_path / f"{name}.svg" for name in ("json", "csv", "html", "plot")}
+    for file in files.values():
+        file.write_text("passed", encoding="utf-8")
+    compare(*arguments.split(), *(f"--{name}={file}" for name, file in files.items()), code=code)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_link_to_an_earlier_file_stays(compare, out):
+    out.write_text("passed", encoding="utf-8")
+    link = out.with_name("latest.json")
+    link.symlink_to(out)
+    compare("--json", link, "--users", "0", code=USAGE)
+    assert out.read_text(encoding="utf-8") == ""
+    compare("--json", link, "--strategies", "lua")
+    assert list(read(out)["strategies"]) == ["lua"]
+
+
+@pytest.mark.parametrize(("arguments", "code"), [("--help --json", OK), ("--plot", USAGE)])
+def test_file_that_would_not_be_written_stays(compare, out, arguments, code):
+    out.write_text("mine", encoding="utf-8")
+    compare(*arguments.split(), out, code=code)
+    assert out.read_text(encoding="utf-8") == "mine"
+
+
 # --- server errors
 
 
