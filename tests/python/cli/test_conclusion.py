@@ -83,6 +83,12 @@ def test_sweep_names_the_largest_share_that_gave_up():
     assert "watch gave up as much as 9.0%" in advise(cell(*WATCH, users=1), cell(*WATCH, **giving_up(9)))
 
 
+def test_limits_are_named_if_withdrawals_gave_up():
+    settings = load.LoadSettings(max_retries=3, lock_wait=0.25)
+    assert "max_retries (3), lock_wait (250 ms)" in advise(cell(*WATCH, **giving_up(9), settings=settings))
+    assert "max_retries" not in advise(cell(*WATCH, **giving_up(1), settings=settings))
+
+
 def test_strategy_without_successes_is_slower():
     assert advise(cell(*LUA), cell("watch", 0)).startswith("Use lua: it is faster than watch")
     for rate in (10, 30):

@@ -142,6 +142,26 @@ def test_page_contains_results_charts_and_settings(page, server):
     assert "<dd>hot</dd>" not in text
 
 
+def test_page_names_the_limits_of_a_withdrawal_and_no_duration_for_a_count(page):
+    text = page.read_text(encoding="utf-8")
+    assert "<dt>max_retries</dt><dd>20</dd>" in text
+    assert "<dt>lock_wait</dt><dd>1 s</dd>" in text
+    assert "<dt>count</dt><dd>64</dd>" in text
+    assert "<dt>duration</dt>" not in text
+
+
+@pytest.mark.ci
+def test_page_of_an_open_loop_says_why_it_recommends_nothing(compare, tmp_path):
+    page = tmp_path / "out.html"
+    arguments = ["--strategies", "lua,lock", "--rate", "200", "--duration", "0.1", "--html", page]
+    output = compare(*arguments, count=None, REDISLOCK_MAX_RETRIES="7").stdout
+    text = page.read_text(encoding="utf-8")
+    for each in output, text:
+        assert re.search("no recommendation, because .*--rate", each)
+    assert "<dt>duration</dt><dd>100 ms</dd>" in text
+    assert "<dt>max_retries</dt><dd>7</dd>" in text
+
+
 # --- in a browser (luminance and contrast as WCAG defines them)
 
 
