@@ -174,6 +174,43 @@ def test_each_user_of_watch_gets_a_connection(server, processes):
     assert (watch["notes"], watch["errors"]) == ([], {})
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("parameters", "arguments", "limit", "text"),
+    [
+        ("", [], 1_000_000, "no limit"),
+        ("?max_contenders=3", [], 3, "3,"),
+        ("?max_contenders=3", ["--max-contenders", "5"], 5, "5,"),
+    ],
+)
+def test_each_output_names_max_contenders(compare, server, tmp_path, parameters, arguments, limit, text):
+    files = {name: tmp_path / f"{name}.svg" for name in ("json", "csv", "html", "plot")}
+    outputs = [f"--{name}={file}" for name, file in files.items()]
+    result = compare("--strategies", "lock", *arguments, *outputs, url=server.url + parameters, count=16)
+    assert f"\nmax_contenders: {text}" in result.stdout
+    assert f"<dt>max_contenders</dt><dd>{text}" in files["html"].read_text(encoding="utf-8")
+    assert f"max_contenders: {text}" in files["plot"].read_text(encoding="utf-8")
+    report = read(files["json"])
+    assert report["settings"]["max_contenders"] == limit
+    assert report["strategies"]["lock"]["settings"]["max_contenders"] == limit
+    [row] = csv.DictReader(files["csv"].read_text(encoding="utf-8").splitlines())
+    assert row["max_contenders"] == str(limit)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("url", "processes"), [(None, 1), (None, 2), ("memory://", 1)])
+@pytest.mark.parametrize("strategy", ["lock", "watch"])
+def test_all_users_retry_unless_max_contenders_is_given(compare, server, strategy, url, processes):
+    def attempts(*arguments):
+        """Return the attempts per withdrawal, if each user makes one, and none gives up."""
+        crowd = ["--users", "64", "--rtt", "2ms", "--processes", processes, "--strategies", strategy]
+        patience = ["--max-retries", "1000", "--lock-wait", "60", "--timeout", "60"]
+        result = compare(*crowd, *patience, *arguments, "--json", "-", url=url or server.url, count=64)
+        return json.loads(result.stdout)["strategies"][strategy]["metrics"]["attempts"]
+
+    assert attempts() > 1.3 * attempts("--max-contenders", "8")  # the default of a client
+
+
 def test_hot_key_with_many_accounts_gets_a_hint(compare):
     result = compare("--strategies", "lua", "--accounts", "4", "--keys", "hot")
     assert "--keys uniform" in result.stdout

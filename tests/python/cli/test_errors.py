@@ -139,6 +139,8 @@ USAGE_ERRORS = [
     ("compare --duration nan", "--duration"),
     ("compare --seed x", "--seed"),
     ("compare --lock-wait inf", "--lock-wait"),
+    *((f"compare --max-contenders {each}", "--max-contenders", "1 to 1,000,000") for each in (0, 10**6 + 1)),
+    ("compare --strategies atomic --max-contenders 8", "--max-contenders", "lock or watch"),
     ("compare --url http://localhost", "--url", "redis"),
     ("compare --url redis://:s3same@localhost:99999", "--url", "port"),
     ("compare --rtt 1", "--rtt", "unit", "'1'"),

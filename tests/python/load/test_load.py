@@ -134,6 +134,12 @@ def test_default_seed_and_balance_are_reported(url):
     assert report.settings.balance >= 1_000_000
 
 
+def test_max_contenders_is_lifted_unless_the_url_has_it(monkeypatch):
+    monkeypatch.setenv("REDISLOCK_URL", "memory://?max_contenders=3")
+    assert load.run(count=1, warmup=0).settings.max_contenders == 3
+    assert load.run("memory://", count=1, warmup=0).settings.max_contenders == 1_000_000
+
+
 def test_withdrawn_amount_includes_all_accounts_and_the_warmup(url):
     report = load.run(url, count=50, warmup=0, amount=7, accounts=4, keys="uniform")
     assert report.withdrawn == 50 * 7
@@ -311,6 +317,8 @@ def test_keys_are_deleted_after_ctrl_c(server, raw, user):
         ({"count": 0}, ValueError, "count"),
         ({"seed": "x"}, TypeError, "seed"),
         ({"max_retries": -1}, ValueError, "max_retries"),
+        ({"max_contenders": 0}, ValueError, "max_contenders"),
+        ({"max_contenders": 1.5}, TypeError, "max_contenders"),
         ({"lock_wait": -1.0}, ValueError, "lock_wait"),
         ({"timeout": 0.0}, ValueError, "timeout"),
         ({"rtt": -0.001}, ValueError, "rtt"),
