@@ -154,6 +154,24 @@ def test_safe_strategies_reach_the_expected_balances(server, user, strategy):
         assert {name: client.balance(account_of(name)) for name in EXPECTED_BALANCES} == EXPECTED_BALANCES
 
 
+@pytest.mark.parametrize("strategy", ["lock", "watch"])
+def test_withdrawals_of_the_shared_client_still_conflict(server, user, monkeypatch, strategy):
+    attempts = []
+
+    class Client(redislock.asyncio.Client):
+        async def withdraw(self, *arguments, **options):
+            result = await super().withdraw(*arguments, **options)
+            attempts.append(result.attempts)
+            return result
+
+    monkeypatch.setattr(bank, "Client", Client)
+    plan = Plan((PlannedUser("1", 40, withdrawals=(Batch(40, 1),)),))
+    report = bank.run(server.url, strategy=strategy, plan=plan, prefix=user)
+    assert report, str(report)
+    assert report.overlap == 40
+    assert sum(each > 1 for each in attempts) > 8  # more than may retry at the same time
+
+
 def test_total_never_changes_while_users_transfer_money(server, raw, user):
     senders = [("1", "2"), ("2", "3"), ("3", "1")]
     plan = Plan(

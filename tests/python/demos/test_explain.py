@@ -103,6 +103,13 @@ def test_safe_strategies_pass_with_more_buyers_than_money(url, user, strategy, b
     assert [each.status for each in race.steps if each.status].count("ok") == successful
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("strategy", ["lock", "watch"])
+def test_all_buyers_retry_whatever_max_contenders_is(url, user, strategy):
+    race = redis_race.run(f"{url}?max_contenders=1", strategy=strategy, prefix=user, balance=12, buyers=12)
+    assert [each.attempts for each in race.results.values()] == list(range(1, 13))
+
+
 def test_naive_pays_the_last_unit_to_everybody(url, user):
     race = redis_race.run(url, strategy="naive", prefix=user, balance=1, buyers=5)
     assert (race.withdrawn, race.end, race.consistency.lost) == (5, 0, 4)
