@@ -1,7 +1,7 @@
 """Measure redislock and other clients, and print the results.
 
     pip install . && pip install --group bench   install redislock and the other clients
-    python -m bench                              run all groups of benchmarks, which takes 47 minutes
+    python -m bench                              run all groups of benchmarks, which takes about an hour
     python -m bench --groups readme locks        run only these groups
     python -m bench --groups locks --save        also save each group when it has finished
     python -m bench --only asyncio gevent        run only these benchmarks, which cannot be saved

@@ -58,18 +58,25 @@ def _pin(pid: int, core: int | None) -> None:
 
 
 @contextlib.contextmanager
+def distant_server(job: Job, server_core: int | None, delay: float = DELAY) -> Iterator[Job]:
+    """Start a proxy that adds at least `delay` seconds to each round trip. Return the job with its URL."""
+    assert job.port is not None
+    with DelayingProxy(job.port, server_core, delay) as proxy:
+        yield dataclasses.replace(job, url=job.url.replace(f":{job.port}", f":{proxy.port}"))
+
+
+@contextlib.contextmanager
 def busy_machine(job: Job, server_core: int | None, *, separate_sessions: bool) -> Iterator[Job]:
     """Start the computing processes and the proxy. Return the same job with the URL of the proxy.
 
     With autogroups, Linux divides a core among sessions first, as it does among containers. So
     `separate_sessions` imitates processes of other containers.
     """
-    assert job.port is not None
     compute = f"import os\nwhile os.getppid() == {os.getpid()}: sum(range(100_000))"  # ends with the runner
-    with DelayingProxy(job.port, server_core) as proxy, contextlib.ExitStack() as stack:
+    with distant_server(job, server_core) as distant, contextlib.ExitStack() as stack:
         for _ in range(PROCESSES):
             process = subprocess.Popen([sys.executable, "-c", compute], start_new_session=separate_sessions)
             stack.enter_context(process)
             stack.callback(process.kill)
             _pin(process.pid, job.core)
-        yield dataclasses.replace(job, url=job.url.replace(f":{job.port}", f":{proxy.port}"))
+        yield distant

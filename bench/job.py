@@ -6,7 +6,8 @@ from typing import Any
 
 type Sample = dict[str, float]
 """The results of one run, by the names in `figures.FIGURES`. Also `ok`: the successful calls of the whole
-run, including the warm-up, for the comparison with the balances."""
+run, including the warm-up, for the comparison with the balances; and perhaps `unknown`: the calls that may
+have been applied."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -12,6 +12,7 @@ RECOMMENDED: Final = "`appendfsync always`, a replica, `acks=1`"
 """The name of the client with the settings that docs/production.md recommends."""
 _MODULES: Final = {
     "redis_py": ("redis", "hiredis"),
+    "crowd": ("redis",),
     "locust_run": ("redis", "locust"),
     "memory": ("redis",),
     "pgbench": ("psycopg", "sqlalchemy"),
@@ -43,6 +44,8 @@ class Client:
     """Whether other processes compute on its core, and its requests are delayed."""
     separate_sessions: bool = False
     """Whether each of these processes has a session of its own, instead of the client's."""
+    delay: float = 0.0
+    """The seconds that a proxy at least adds to each round trip."""
 
     def is_installed(self) -> bool:
         """Return whether all modules are installed."""
@@ -174,6 +177,21 @@ def _strategies(title: str, *names: str, users: int = 64, accounts: int = 1, **o
     return Row(title, tuple(clients), users, accounts, check_balance=False)
 
 
+def _crowd(users: int, delay: float = 0.0) -> Row:
+    """Return a benchmark of "Callers that share a client" in benchmarks.md."""
+
+    def client(name: str, library: str, strategy: str, *needs: str) -> Client:
+        return Client(name, "crowd", "crowd", {"library": library, "strategy": strategy}, needs, delay=delay)
+
+    clients = (
+        client("lock", "redislock", "lock"),
+        client("watch", "redislock", "watch"),
+        client("redis-py, `Lock`", "redis-py", "lock", "hiredis"),
+        client("redis-py, `WATCH`", "redis-py", "watch", "hiredis"),
+    )
+    return Row(f"{users:,} tasks" + f", +{delay * 1000:g} ms" * bool(delay), clients, users)
+
+
 def _databases(title: str, accounts: int) -> Row:
     """Return a benchmark with native clients, in which both servers write each change to disk."""
     clients = [
@@ -294,6 +312,10 @@ _SAFE: Final = {"safe-1": _safe_settings("1 task", 1), "safe-64": _safe_settings
 GROUPS: Final = {
     # Readers compare these rates with each other, and with the server's CPU time, which limits them.
     "readme": _CLIENTS | _with_idempotency_keys() | _SAFE | _STRATEGIES | _SERVER,
+    "crowd": {
+        **{f"crowd-{users}": _crowd(users) for users in (8, 64, 1000, 5000)},
+        **{f"crowd-{users}-rtt": _crowd(users, delay=0.001) for users in (64, 1000, 5000)},
+    },
     "busy": {
         "busy-sync": _busy(1),
         "busy-4": _busy(4),
@@ -340,5 +362,5 @@ GROUPS: Final = {
 }
 """The benchmarks that a reader compares. Those of a group take turns, and are saved together."""
 ROWS: Final = {name: row for group in GROUPS.values() for name, row in group.items()}
-OF_STRATEGIES: Final = [name for name, row in ROWS.items() if row.clients[0].module == "strategies"]
+OF_STRATEGIES: Final = [name for name, row in ROWS.items() if row.clients[0].module in ("strategies", "crowd")]
 """The benchmarks that compare strategies. Their tables show how many calls gave up."""

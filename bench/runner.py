@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from bench import machine, work
-from bench.busy import busy_machine
+from bench.busy import busy_machine, distant_server
 from bench.job import Job, Sample
 from bench.rows import Client, Row
 from redislock._servers.group import ServerGroup
@@ -112,6 +112,8 @@ def _run(row: Row, client: Client, server: Any, options: argparse.Namespace) -> 
             job = stack.enter_context(
                 busy_machine(job, server_core, separate_sessions=client.separate_sessions)
             )
+        if client.delay:
+            job = stack.enter_context(distant_server(job, server_core, client.delay))
         python = client.python if client.hardened else options.without_hardening
         command = [python, "-m", "bench.worker", json.dumps(dataclasses.asdict(job))]
         timeout = job.warmup + job.duration + TIMEOUT

@@ -125,7 +125,8 @@ def checked_accounts(job: Job) -> Iterator[Sample]:
         yield sample
         balances = [int(server.get(keys_of(user_name(index)).balance)) for index in range(job.accounts)]
     withdrawn = job.accounts * BALANCE - sum(balances)
-    if withdrawn != sample["ok"] * AMOUNT:
+    applied, rest = divmod(withdrawn, AMOUNT)
+    if rest or not 0 <= applied - sample["ok"] <= sample.get("unknown", 0):
         raise ConsistencyError(
             f"{sample['ok']} withdrawals of {AMOUNT} succeeded, but the balances dropped by {withdrawn}"
         )

@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import contextlib
 import dataclasses
 import importlib
 import json
@@ -65,6 +66,29 @@ def test_benchmarks_run(bench, name, monkeypatch):
         == len(samples)
         > 0
     )
+
+
+def test_crowd_is_measured_with_each_client_and_with_the_delay(bench):
+    row = bench("rows").ROWS["crowd-64-rtt"]
+    clients = tuple(dataclasses.replace(each, needs=(), delay=0.01) for each in row.clients)  # no hiredis
+    row = dataclasses.replace(row, clients=clients, users=4)
+    options = argparse.Namespace(rounds=1, warmup=0, duration=0.01, idle_timeout=0)
+    samples = bench("runner").run_group({"crowd": row}, options)["crowd"].samples  # checks the balances
+    assert list(samples) == [each.name for each in clients]
+    for [sample] in samples.values():
+        assert sample["p99"] >= 0.02  # at least two round trips
+        assert 0 <= sample["gave_up"] < 1
+
+
+@pytest.mark.parametrize("library", ["redislock", "redis-py"])
+@pytest.mark.parametrize(("strategy", "limit"), [("lock", "LOCK_WAIT"), ("watch", "MAX_RETRIES")])
+def test_calls_of_a_crowd_give_up_at_the_same_limits(bench, own_server, monkeypatch, library, strategy, limit):
+    crowd, options = bench("crowd"), {"library": library, "strategy": strategy}
+    monkeypatch.setattr(crowd, limit, 0)
+    job = bench("job").Job("", "", own_server.url, [], None, 0, 0.05, 32, 1, cluster=False, options=options)
+    with bench("work").checked_accounts(job) as sample:
+        sample |= crowd.run_crowd(job)
+    assert 0.5 < sample["gave_up"] < 1
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads the CPU time of other processes")
@@ -251,6 +275,16 @@ def test_wrong_balance_is_detected(bench):
             work.checked_accounts(task) as sample,
         ):
             sample["ok"] = 1
+
+
+@pytest.mark.parametrize(("withdrawals", "passes"), [(0, False), (1, True), (2, True), (3, False)])
+def test_call_with_an_unknown_outcome_may_have_been_applied(bench, own_server, own_raw, withdrawals, passes):
+    work = bench("work")
+    job = bench("job").Job("", "", own_server.url, [], None, 0, 0, 1, 1, cluster=False, options={})
+    outcome = contextlib.nullcontext() if passes else pytest.raises(work.ConsistencyError)
+    with outcome, work.checked_accounts(job) as sample:
+        own_raw.decrby(work.keys_of(work.user_name(0)).balance, withdrawals * work.AMOUNT)
+        sample |= {"ok": 1, "unknown": 1}
 
 
 def test_growth_runs_all_calls_of_its_saved_result(bench):
