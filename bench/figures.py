@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 ROUNDS: Final = 5
 SECONDS: Final = 3.0
-"""Each published timing comes from `ROUNDS` rounds, and is measured at least this long in each."""
+"""By default, a timing comes from `ROUNDS` rounds, and is measured at least this long in each."""
 
 
 class Figure(NamedTuple):

@@ -30,12 +30,17 @@ TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
 
 
+def _figures_of(runs: list[Sample]) -> list[str]:
+    """Return the figures that all rounds have. With a rate of 0, there is no CPU time per call."""
+    return [figure for figure in FIGURES if all(figure in run for run in runs)]
+
+
 def describe(title: str, samples: dict[str, list[Sample]]) -> str:
     """Return the medians of each client, and the median of the ratios to the first one in each round."""
     lines, first = [title], next(iter(samples.values()), [])
     for name, runs in samples.items():
         lines.append(f"  {name}")
-        for figure in filter(runs[0].__contains__, FIGURES):
+        for figure in _figures_of(runs):
             ratios = [
                 run[figure] / base[figure] for run, base in zip(runs, first, strict=True) if base.get(figure)
             ]
@@ -81,9 +86,7 @@ def current_commit() -> str:
 def save(name: str, commit: str, conditions: str, samples: dict[str, list[Sample]]) -> None:
     """Replace the saved result of a benchmark. Each figure has one value for each round."""
     clients = {
-        client: {
-            figure: [float(f"{run[figure]:.4g}") for run in runs] for figure in FIGURES if figure in runs[0]
-        }
+        client: {figure: [float(f"{run[figure]:.4g}") for run in runs] for figure in _figures_of(runs)}
         for client, runs in samples.items()
     }
     write({**_read(), name: {"commit": commit, "conditions": conditions, "clients": clients}})
@@ -125,7 +128,7 @@ def _describe_variation() -> str:
         for result in load().values()
         for client in result["clients"].values()
         for figure, rounds in client.items()
-        if FIGURES[figure].is_timing
+        if FIGURES[figure].is_timing and min(rounds)  # in a crowd, a rate can be 0
     ]
     deciles = statistics.quantiles(factors, n=10)
     half, most = two_digits(deciles[4]), two_digits(deciles[8])

@@ -302,9 +302,6 @@ _STRATEGIES: Final = {
     "accounts-rtt-2": _strategies("64 users, 1,000 accounts, +2 ms", accounts=1000, rtt=0.002),
     "rtt-0.5": _strategies("64 users, +0.5 ms", rtt=0.0005),
     "rtt-2": _strategies("64 users, +2 ms", rtt=0.002),
-    "users-1": _strategies("1 user", users=1),
-    "users-8": _strategies("8 users", users=8),
-    "users-256": _strategies("256 users", users=256),
     "naive": _strategies("64 users, no protection", "naive"),
     "users-64": _strategies("64 users"),
 }
@@ -312,6 +309,14 @@ _SAFE: Final = {"safe-1": _safe_settings("1 task", 1), "safe-64": _safe_settings
 GROUPS: Final = {
     # Readers compare these rates with each other, and with the server's CPU time, which limits them.
     "readme": _CLIENTS | _with_idempotency_keys() | _SAFE | _STRATEGIES | _SERVER,
+    "contention": {
+        "users-1": _strategies("1 user", users=1),
+        "users-8": _strategies("8 users", users=8),
+        "users-256": _strategies("256 users", users=256),
+        # Calls that begin in a warm-up do not count, and here they can last longer than the run.
+        "users-1000": _strategies("1,000 users", users=1000, warmup=0),
+        "users-5000": _strategies("5,000 users", users=5000, warmup=0),
+    },
     "crowd": {
         **{f"crowd-{users}": _crowd(users) for users in (8, 64, 1000, 5000)},
         **{f"crowd-{users}-rtt": _crowd(users, delay=0.001) for users in (64, 1000, 5000)},

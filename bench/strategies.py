@@ -20,10 +20,9 @@ def run_strategy(job: Job) -> Sample:
         on_progress=read_server,
         users=job.users,
         accounts=job.accounts,
-        warmup=job.warmup,
         duration=job.duration,
         seed=1,
-        **job.options,
+        **{"warmup": job.warmup} | job.options,
     )
     if not report.consistency and report.strategy != "naive":
         raise RuntimeError(report.consistency.detail)

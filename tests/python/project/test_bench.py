@@ -50,7 +50,7 @@ CLOSED_LOOPS = [
 CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-64", "server-stream", "safe-64"]
 
 
-@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts"])
+@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "users-5000", "databases-accounts"])
 def test_benchmarks_run(bench, name, monkeypatch):
     monkeypatch.setenv("PGHOSTADDR", "127.0.0.9")  # must not redirect the benchmarks of PostgreSQL
     row = bench("rows").ROWS[name]
@@ -207,6 +207,15 @@ def test_variation_is_that_of_the_timings(report):
     }
     report.save("sync", "abc", "", clients)
     assert re.findall(r"\d+", report.table(["variation"], [])) == ["10", "18"]
+
+
+def test_round_with_a_rate_of_0_is_saved_and_shown(report):
+    runs = [{"rate": 2, "server_cpu": 9}, {"rate": 0}, {"rate": 1, "server_cpu": 9}]
+    clients = {"lua": [{"rate": 5}] * 3, "lock": [{"rate": 5}] * 3, "watch": runs}
+    report.save("users-5000", "abc", "", clients)
+    assert report.load()["users-5000"]["clients"]["watch"] == {"rate": [2, 0, 1]}
+    assert "server CPU time" not in report.describe("", clients)
+    assert re.findall(r"\d+", report.table(["variation"], [])) == ["1", "1"]
 
 
 def test_a_group_takes_turns_and_is_saved_after_another_has_failed(bench, report, monkeypatch, capsys):
