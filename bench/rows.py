@@ -367,5 +367,7 @@ GROUPS: Final = {
 }
 """The benchmarks that a reader compares. Those of a group take turns, and are saved together."""
 ROWS: Final = {name: row for group in GROUPS.values() for name, row in group.items()}
-OF_STRATEGIES: Final = [name for name, row in ROWS.items() if row.clients[0].module in ("strategies", "crowd")]
+OF_STRATEGIES: Final = [
+    name for name, row in ROWS.items() if row.clients[0].module in ("strategies", "crowd")
+]
 """The benchmarks that compare strategies. Their tables show how many calls gave up."""

@@ -82,7 +82,7 @@ def test_crowd_is_measured_with_each_client_and_with_the_delay(bench):
 
 @pytest.mark.parametrize("library", ["redislock", "redis-py"])
 @pytest.mark.parametrize(("strategy", "limit"), [("lock", "LOCK_WAIT"), ("watch", "MAX_RETRIES")])
-def test_calls_of_a_crowd_give_up_at_the_same_limits(bench, own_server, monkeypatch, library, strategy, limit):
+def test_calls_of_a_crowd_give_up_at_the_limits(bench, own_server, monkeypatch, library, strategy, limit):
     crowd, options = bench("crowd"), {"library": library, "strategy": strategy}
     monkeypatch.setattr(crowd, limit, 0)
     job = bench("job").Job("", "", own_server.url, [], None, 0, 0.05, 32, 1, cluster=False, options=options)
