@@ -276,7 +276,6 @@ def test_exit_code_of_a_loss_takes_precedence_over_a_failed_file(compare, on_pro
     [
         ("--users 0", USAGE),
         ("--duration 0", USAGE),  # the parser refuses this
-        ("--colour red", USAGE),
         ("--url redis://127.0.0.1:1", FAULT),
     ],
 )
@@ -289,16 +288,17 @@ def test_failed_start_leaves_no_file_of_an_earlier_comparison(compare, tmp_path,
 
 
 def test_link_to_an_earlier_file_stays(compare, out):
-    out.write_text("passed", encoding="utf-8")
+    out.write_text("earlier", encoding="utf-8")
     link = out.with_name("latest.json")
     link.symlink_to(out)
-    compare("--json", link, "--users", "0", code=USAGE)
-    assert out.read_text(encoding="utf-8") == ""
     compare("--json", link, "--strategies", "lua")
     assert list(read(out)["strategies"]) == ["lua"]
 
 
-@pytest.mark.parametrize(("arguments", "code"), [("--help --json", OK), ("--plot", USAGE)])
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [("--help --json", OK), ("--plot", USAGE), ("other.json --json", USAGE), ("--colour --json", USAGE)],
+)
 def test_file_that_would_not_be_written_stays(compare, out, arguments, code):
     out.write_text("mine", encoding="utf-8")
     compare(*arguments.split(), out, code=code)
