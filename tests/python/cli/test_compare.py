@@ -19,6 +19,7 @@ from shared.processes.command_line import FAULT, INTERRUPTED, OK, REFUSED, USAGE
 from shared.processes.programs import finish, redislock_command, start
 from shared.timing.waiting import wait_until
 
+import redislock
 from redislock import load
 
 STRATEGIES = ["lua", "lock", "watch", "naive"]
@@ -400,6 +401,15 @@ def test_strategy_that_is_interrupted_in_its_warmup_was_not_measured(compare, on
     on_progress.append(lambda progress: progress.phase == "warming" and signal.raise_signal(signal.SIGINT))
     output = compare("--strategies", "lock,lua", "--warmup", "60", code=INTERRUPTED).stdout
     assert output.endswith("ended early by Ctrl-C\n\nNot measured: lock and lua.\n")
+
+
+def test_undeletable_keys_are_named_after_ctrl_c_in_the_warmup(compare, on_progress, monkeypatch, own_server):
+    def refuse(*_):
+        raise redislock.PermissionDeniedError("forbidden")
+
+    monkeypatch.setattr(redislock.Client, "delete", refuse)
+    on_progress.append(lambda progress: progress.phase == "warming" and signal.raise_signal(signal.SIGINT))
+    assert "could not delete" in compare("--warmup", "60", url=own_server.url, code=INTERRUPTED).stderr
 
 
 def test_exit_code_of_a_loss_takes_precedence_over_ctrl_c(compare, on_progress, raw, user):

@@ -3,6 +3,7 @@
 import dataclasses
 import functools
 import itertools
+import re
 
 import pytest
 
@@ -139,14 +140,21 @@ def test_speeds_on_memory_are_not_compared():
 
 
 @pytest.mark.parametrize(
-    "changes",
+    ("changes", "reason"),
     [
-        {"settings": load.LoadSettings(rate=20)},  # all strategies are as fast as the rate
-        {"statuses": {"ok": 5, "insufficient": 5}},  # refused withdrawals are cheaper
+        ({"settings": load.LoadSettings(rate=20)}, "There is no recommendation, because .*--rate. "),
+        ({"statuses": {"ok": 5, "insufficient": 5}}, ""),  # refused withdrawals are cheaper
     ],
 )
-def test_incomparable_results_lead_to_no_recommendation(changes):
-    assert advise(cell(*LUA, **changes), cell(*LOCK, **changes)) == "No money was lost."
+def test_incomparable_results_lead_to_no_recommendation(changes, reason):
+    assert re.fullmatch(rf"{reason}No money was lost\.", advise(cell(*LUA, **changes), cell(*LOCK, **changes)))
+
+
+def test_nothing_is_claimed_for_a_strategy_that_had_only_errors():
+    failed = cell("lock", 0, statuses={}, errors={"timeout": {"count": 1, "first": "too late"}})
+    advice = advise(cell(*LUA), failed, cell(*WATCH))
+    assert re.match(r"Not compared, .* errors: lock\. Use lua: it is 13 times as fast as watch\. ", advice)
+    assert advice.endswith(". lua and watch lost no money in the runs that were checked.")
 
 
 def test_interrupted_comparison_only_names_losses():
