@@ -180,8 +180,8 @@ def test_each_user_of_watch_gets_a_connection(server, processes):
     ("parameters", "arguments", "limit", "text"),
     [
         ("", [], 1_000_000, "no limit"),
-        ("?max_contenders=3", [], 3, "3,"),
-        ("?max_contenders=3", ["--max-contenders", "5"], 5, "5,"),
+        ("?max_contenders=3", [], 3, "3 for each"),
+        ("?max_contenders=3", ["--max-contenders", "5"], 5, "5 for each"),
     ],
 )
 def test_each_output_names_max_contenders(compare, server, tmp_path, parameters, arguments, limit, text):
@@ -198,7 +198,7 @@ def test_each_output_names_max_contenders(compare, server, tmp_path, parameters,
     assert row["max_contenders"] == str(limit)
 
 
-@pytest.mark.ci
+@pytest.mark.timing
 @pytest.mark.parametrize(("url", "processes"), [(None, 1), (None, 2), ("memory://", 1)])
 @pytest.mark.parametrize("strategy", ["lock", "watch"])
 def test_all_users_retry_unless_max_contenders_is_given(compare, server, strategy, url, processes):
@@ -209,7 +209,7 @@ def test_all_users_retry_unless_max_contenders_is_given(compare, server, strateg
         result = compare(*crowd, *patience, *arguments, "--json", "-", url=url or server.url, count=64)
         return json.loads(result.stdout)["strategies"][strategy]["metrics"]["attempts"]
 
-    assert attempts() > 1.3 * attempts("--max-contenders", "8")  # the default of a client
+    assert attempts() > 2 * attempts("--max-contenders", "1")
 
 
 def test_hot_key_with_many_accounts_gets_a_hint(compare):

@@ -106,7 +106,7 @@ def test_compare_shows_redis_and_sql_in_one_table(postgres, server, tmp_path):
     result = invoke(
         "compare",
         *("--url", server.url, "--sql-url", postgres.url, "--strategies", "lua,for_update,atomic,naive"),
-        *("--users", "8", "--count", "100", "--warmup", "0", "--max-contenders", "4", *files),
+        *("--users", "8", "--count", "100", "--warmup", "0", *files),
     )
     assert result.exit_code == 0, result.stdout + result.stderr
     table, _, rest = result.stdout.partition("for_update and atomic: Python threads")
@@ -121,7 +121,7 @@ def test_compare_shows_redis_and_sql_in_one_table(postgres, server, tmp_path):
     assert report["database"]["name"] == "postgresql"
     assert report["strategies"]["lua"]["transactions"] is None
     limits = [each["settings"]["max_contenders"] for each in report["strategies"].values()]
-    assert limits == [4, None, None, 4]  # SQL has no such limit
+    assert limits == [10**6, None, None, 10**6]  # SQL has no such limit
     ok = report["strategies"]["for_update"]["statuses"]["ok"]
     assert 5 * ok <= report["strategies"]["for_update"]["round_trips"] <= 5.2 * ok + 50
     assert "transactions_per_ok" in (tmp_path / "r.csv").read_text(encoding="utf-8")
