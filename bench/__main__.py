@@ -9,7 +9,7 @@
 
 The benchmarks of a group take turns. If a group fails, the others still run, and the exit code is 1.
 The group `hardening` is skipped unless --without-hardening names the interpreter of a build without the
-hardening flags.
+hardening flags. The group `contention` needs a hard limit of at least 5,200 open files.
 
 Compare two builds, for example before and after a change:
 

@@ -19,13 +19,14 @@ from bench.job import Job, Sample
 from bench.loops import Call, run_asyncio
 from bench.redis_py import connect_async
 from bench.work import AMOUNT, PREFIX, keys_of, user_name
+from redislock import _core
 from redislock._base.pauses import retry_pause
 
 USER: Final = user_name(0)
 BALANCE_KEY: Final = keys_of(USER).balance
-TIMEOUT: Final = 5.0
-LOCK_WAIT: Final = 1.0
-MAX_RETRIES: Final = 20
+TIMEOUT: Final = _core.Options("memory://").timeout
+LOCK_WAIT: Final = _core.default_settings()["lock_wait"]
+MAX_RETRIES: Final = int(_core.default_settings()["max_retries"])
 LEASE: Final = 60.0  # in a crowd, a holder of redis-py's lock can be slower than redislock's lease
 
 

@@ -10,6 +10,9 @@ from bench import busy
 
 RECOMMENDED: Final = "`appendfsync always`, a replica, `acks=1`"
 """The name of the client with the settings that docs/production.md recommends."""
+_LARGEST_CROWD: Final = 5000
+_PAST_TIMEOUT: Final = 6.0
+"""Seconds. In the largest crowd, calls of `watch` wait until their timeout, so a run must be longer."""
 _MODULES: Final = {
     "redis_py": ("redis", "hiredis"),
     "crowd": ("redis",),
@@ -46,6 +49,9 @@ class Client:
     """Whether each of these processes has a session of its own, instead of the client's."""
     delay: float = 0.0
     """The seconds that a proxy at least adds to each round trip."""
+    min_warmup: float = 0.0
+    min_duration: float = 0.0
+    """The seconds of a run, if `--duration` is shorter."""
 
     def is_installed(self) -> bool:
         """Return whether all modules are installed."""
@@ -189,7 +195,19 @@ def _crowd(users: int, delay: float = 0.0) -> Row:
         client("redis-py, `Lock`", "redis-py", "lock", "hiredis"),
         client("redis-py, `WATCH`", "redis-py", "watch", "hiredis"),
     )
-    return Row(f"{users:,} tasks" + f", +{delay * 1000:g} ms" * bool(delay), clients, users)
+    row = Row(f"{users:,} tasks" + f", +{delay * 1000:g} ms" * bool(delay), clients, users)
+    return _prolong_watch(row, duration=_PAST_TIMEOUT) if users >= _LARGEST_CROWD else row
+
+
+def _prolong_watch(row: Row, *, warmup: float = 0, duration: float = 0) -> Row:
+    """Return the benchmark with these minimum times for the strategy `watch`."""
+    clients = (
+        dataclasses.replace(client, min_warmup=warmup, min_duration=duration)
+        if client.options["strategy"] == "watch"
+        else client
+        for client in row.clients
+    )
+    return dataclasses.replace(row, clients=tuple(clients))
 
 
 def _databases(title: str, accounts: int) -> Row:
@@ -313,9 +331,9 @@ GROUPS: Final = {
         "users-1": _strategies("1 user", users=1),
         "users-8": _strategies("8 users", users=8),
         "users-256": _strategies("256 users", users=256),
-        # Calls that begin in a warm-up do not count, and here they can last longer than the run.
-        "users-1000": _strategies("1,000 users", users=1000, warmup=0),
-        "users-5000": _strategies("5,000 users", users=5000, warmup=0),
+        # Each user of watch opens a connection, which must happen in the warm-up.
+        "users-1000": _prolong_watch(_strategies("1,000 users", users=1000), warmup=1),
+        "users-5000": _prolong_watch(_strategies("5,000 users", users=5000), warmup=1, duration=_PAST_TIMEOUT),
     },
     "crowd": {
         **{f"crowd-{users}": _crowd(users) for users in (8, 64, 1000, 5000)},

@@ -99,8 +99,8 @@ def _run(row: Row, client: Client, server: Any, options: argparse.Namespace) -> 
         # PostgreSQL has more processes.
         server_pids=[member.pid for member in members if client.server != "postgres"],
         core=client_core,
-        warmup=options.warmup,
-        duration=min(options.duration, row.max_duration),
+        warmup=max(options.warmup, client.min_warmup),
+        duration=max(min(options.duration, row.max_duration), client.min_duration),
         users=row.users,
         accounts=row.accounts,
         cluster=isinstance(server, TemporaryCluster),

@@ -1,5 +1,6 @@
 """The strategies on Redis, called by the native load generator."""
 
+import sys
 import time
 
 from bench import machine
@@ -20,25 +21,29 @@ def run_strategy(job: Job) -> Sample:
         on_progress=read_server,
         users=job.users,
         accounts=job.accounts,
+        warmup=job.warmup,
         duration=job.duration,
         seed=1,
-        **{"warmup": job.warmup} | job.options,
+        **job.options,
     )
     if not report.consistency and report.strategy != "naive":
         raise RuntimeError(report.consistency.detail)
-    ok = report.statuses["ok"]
-    sample = {
-        "rate": report.throughput,
-        "mean": report.latency.mean,
-        "p50": report.latency.p50,
-        "p99": report.latency.p99,
-        "service_p99": report.service.p99,
-        "gave_up": report.gave_up or 0.0,
-        "attempts": report.attempts / ok,
-        "round_trips": report.round_trips / ok,
-        "commands": report.statements / ok,
-        "lost": report.consistency.lost / report.withdrawn,
-    }
+    if any("exclusive connection" in note for note in report.notes):
+        raise RuntimeError("each user of watch needs a connection: raise the limit of open files (ulimit -n)")
+    for kind, error in report.errors.items():  # they count as given up
+        print(f"{error['count']:,} errors of kind {kind}, the first: {error['first']}", file=sys.stderr)
+    sample = {"rate": report.throughput, "gave_up": report.gave_up or 0.0}
+    if ok := report.statuses.get("ok"):  # in a crowd, all measured calls can give up
+        sample |= {
+            "mean": report.latency.mean,
+            "p50": report.latency.p50,
+            "p99": report.latency.p99,
+            "service_p99": report.service.p99,
+            "attempts": report.attempts / ok,
+            "round_trips": report.round_trips / ok,
+            "commands": report.statements / ok,
+            "lost": report.consistency.lost / report.withdrawn,
+        }
     if len(server_seconds) > 1 and report.throughput:
         first, last = min(server_seconds), max(server_seconds)
         cores = (server_seconds[last] - server_seconds[first]) / (last - first)

@@ -8,6 +8,7 @@ import importlib
 import json
 import re
 import sys
+import time
 import tomllib
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from shared.processes.programs import run
 
 from redislock import Client
 from redislock._servers.redis import TemporaryServer
+from redislock.load import LoadSettings
 
 TOP = Path(__file__).parents[3]
 BENCHMARKS = TOP / "docs" / "reference" / "benchmarks.md"
@@ -50,7 +52,7 @@ CLOSED_LOOPS = [
 CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-64", "server-stream", "safe-64"]
 
 
-@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "users-5000", "databases-accounts"])
+@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts"])
 def test_benchmarks_run(bench, name, monkeypatch):
     monkeypatch.setenv("PGHOSTADDR", "127.0.0.9")  # must not redirect the benchmarks of PostgreSQL
     row = bench("rows").ROWS[name]
@@ -66,6 +68,25 @@ def test_benchmarks_run(bench, name, monkeypatch):
         == len(samples)
         > 0
     )
+
+
+def test_run_lasts_at_least_as_long_as_its_client_needs(bench):
+    row = bench("rows").ROWS["users-5000"]
+    watch = row.clients[-1]
+    assert watch.min_duration > LoadSettings().timeout
+    row = dataclasses.replace(row, users=8, clients=(dataclasses.replace(watch, min_duration=0.5),))
+    options = argparse.Namespace(rounds=1, warmup=0, duration=0.01, idle_timeout=0)
+    start = time.monotonic()
+    [sample] = bench("runner").run_group({"": row}, options)[""].samples["watch"]
+    assert time.monotonic() - start > watch.min_warmup + 0.5
+    assert sample["rate"] > 0
+
+
+def test_users_that_lack_a_connection_fail_the_benchmark(bench, own_server):
+    url, options = f"{own_server.url}?max_connections=2", {"strategy": "watch"}
+    job = bench("job").Job("", "", url, [], None, 0, 0.01, 8, 1, cluster=False, options=options)
+    with pytest.raises(RuntimeError, match="ulimit"):
+        bench("strategies").run_strategy(job)
 
 
 def test_crowd_is_measured_with_each_client_and_with_the_delay(bench):
