@@ -333,7 +333,9 @@ GROUPS: Final = {
         "users-256": _strategies("256 users", users=256),
         # Each user of watch opens a connection, which must happen in the warm-up.
         "users-1000": _prolong_watch(_strategies("1,000 users", users=1000), warmup=1),
-        "users-5000": _prolong_watch(_strategies("5,000 users", users=5000), warmup=1, duration=_PAST_TIMEOUT),
+        "users-5000": _prolong_watch(
+            _strategies("5,000 users", users=5000), warmup=1, duration=_PAST_TIMEOUT
+        ),
     },
     "crowd": {
         **{f"crowd-{users}": _crowd(users) for users in (8, 64, 1000, 5000)},

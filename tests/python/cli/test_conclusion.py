@@ -147,7 +147,9 @@ def test_speeds_on_memory_are_not_compared():
     ],
 )
 def test_incomparable_results_lead_to_no_recommendation(changes, reason):
-    assert re.fullmatch(rf"{reason}No money was lost\.", advise(cell(*LUA, **changes), cell(*LOCK, **changes)))
+    assert re.fullmatch(
+        rf"{reason}No money was lost\.", advise(cell(*LUA, **changes), cell(*LOCK, **changes))
+    )
 
 
 def test_nothing_is_claimed_for_a_strategy_that_had_only_errors():

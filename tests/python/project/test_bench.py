@@ -108,7 +108,7 @@ def test_calls_of_a_crowd_give_up_at_the_limits(bench, own_server, monkeypatch, 
     monkeypatch.setattr(crowd, limit, 0)
     job = bench("job").Job("", "", own_server.url, [], None, 0, 0.05, 32, 1, cluster=False, options=options)
     with bench("work").checked_accounts(job) as sample:
-        sample |= crowd.run_crowd(job)
+        sample.update(crowd.run_crowd(job))
     assert 0.5 < sample["gave_up"] < 1
 
 
@@ -314,7 +314,7 @@ def test_call_with_an_unknown_outcome_may_have_been_applied(bench, own_server, o
     outcome = contextlib.nullcontext() if passes else pytest.raises(work.ConsistencyError)
     with outcome, work.checked_accounts(job) as sample:
         own_raw.decrby(work.keys_of(work.user_name(0)).balance, withdrawals * work.AMOUNT)
-        sample |= {"ok": 1, "unknown": 1}
+        sample.update(ok=1, unknown=1)
 
 
 def test_growth_runs_all_calls_of_its_saved_result(bench):
