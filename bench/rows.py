@@ -196,14 +196,14 @@ def _crowd(users: int, delay: float = 0.0) -> Row:
         client("redis-py, `WATCH`", "redis-py", "watch", "hiredis"),
     )
     row = Row(f"{users:,} tasks" + f", +{delay * 1000:g} ms" * bool(delay), clients, users)
-    return _prolong_watch(row, duration=_PAST_TIMEOUT) if users >= _LARGEST_CROWD else row
+    return _prolong(row, watch=_PAST_TIMEOUT) if users >= _LARGEST_CROWD else row
 
 
-def _prolong_watch(row: Row, *, warmup: float = 0, duration: float = 0) -> Row:
-    """Return the benchmark with these minimum times for the strategy `watch`."""
+def _prolong(row: Row, *, warmup: float = 0, **seconds: float) -> Row:
+    """Return the benchmark with a minimum warm-up, and a minimum duration for each of these strategies."""
     clients = (
-        dataclasses.replace(client, min_warmup=warmup, min_duration=duration)
-        if client.options["strategy"] == "watch"
+        dataclasses.replace(client, min_warmup=warmup, min_duration=seconds[client.options["strategy"]])
+        if client.options["strategy"] in seconds
         else client
         for client in row.clients
     )
@@ -331,11 +331,9 @@ GROUPS: Final = {
         "users-1": _strategies("1 user", users=1),
         "users-8": _strategies("8 users", users=8),
         "users-256": _strategies("256 users", users=256),
-        # Each user of watch opens a connection, which must happen in the warm-up.
-        "users-1000": _prolong_watch(_strategies("1,000 users", users=1000), warmup=1),
-        "users-5000": _prolong_watch(
-            _strategies("5,000 users", users=5000), warmup=1, duration=_PAST_TIMEOUT
-        ),
+        # The users connect in the warm-up. A run outlasts a call, because only calls that begin in it count.
+        "users-1000": _prolong(_strategies("1,000 users", users=1000), warmup=1, lock=2, watch=2),
+        "users-5000": _prolong(_strategies("5,000 users", users=5000), warmup=1, lock=2, watch=_PAST_TIMEOUT),
     },
     "crowd": {
         **{f"crowd-{users}": _crowd(users) for users in (8, 64, 1000, 5000)},

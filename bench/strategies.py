@@ -2,10 +2,14 @@
 
 import sys
 import time
+from typing import Final
 
 from bench import machine
 from bench.job import Job, Sample
-from redislock import load
+from redislock import Client, load
+
+RECOVERY: Final = 60.0
+"""Seconds. After thousands of users of `watch`, the server can be busy for longer than a call's timeout."""
 
 
 def run_strategy(job: Job) -> Sample:
@@ -15,6 +19,9 @@ def run_strategy(job: Job) -> Sample:
     def read_server(progress: load.Progress) -> None:
         if progress.phase == "measuring":
             server_seconds[time.perf_counter()] = machine.server_seconds(*job.server_pids)
+        elif progress.phase == "over":  # the consistency check follows
+            with Client(job.url, timeout=RECOVERY) as client:
+                client.balance("nobody")
 
     report = load.run(
         job.url,
