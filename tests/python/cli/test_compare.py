@@ -209,7 +209,8 @@ def test_all_users_retry_unless_max_contenders_is_given(compare, server, strateg
         result = compare(*crowd, *patience, *arguments, "--json", "-", url=url or server.url, count=64)
         return json.loads(result.stdout)["strategies"][strategy]["metrics"]["attempts"]
 
-    assert attempts() > 2 * attempts("--max-contenders", "1")
+    # In one process, a client's default limit would give less than 3. Two processes have a contender each.
+    assert attempts() / attempts("--max-contenders", "1") > (3 if processes == 1 else 2)
 
 
 def test_hot_key_with_many_accounts_gets_a_hint(compare):
