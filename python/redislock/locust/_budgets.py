@@ -1,6 +1,6 @@
 """How the records and the consistency check name accounts and stocks. Quotas are not checked."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from redislock import BudgetName
@@ -56,31 +56,3 @@ def to_budget(argument: Any) -> Budget | None:
     if isinstance(argument, BudgetName):
         return Budget("stock", argument.name) if argument.kind == "stock" else None
     return Budget("account", argument if type(argument) is str else str(enum_value(argument)))
-
-
-def to_flows(request: str, amounts: Mapping[Any, int], factor: int = 1) -> dict[Flow, int]:
-    """Return the amounts of the request with this name, times `factor`, without those of quotas."""
-    return {
-        budget.flow(_cause_of(request, budget, amount * factor)): amount * factor
-        for argument, amount in amounts.items()
-        if (budget := to_budget(argument))
-    }
-
-
-def _cause_of(request: str, budget: Budget, change: int) -> Cause:
-    if budget.kind == "account" or request == "refund":
-        return "payment"
-    if change > 0:
-        return "delivery"
-    return "loss" if request == "stock_add" else "payment"
-
-
-def only_stocks(arguments: Iterable[Any]) -> tuple[str, ...]:
-    """Return the names of the stocks among the budgets of a call, or none if there is also an account."""
-    names = []
-    for argument in arguments:
-        if not isinstance(argument, BudgetName):
-            return ()
-        if argument.kind == "stock":
-            names.append(argument.name)
-    return tuple(names)

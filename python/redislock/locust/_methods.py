@@ -1,0 +1,50 @@
+"""What the methods of a user's client mean for the consistency check and for Locust's statistics."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from redislock.locust._budgets import Cause, Flow, to_budget
+
+
+class Method(NamedTuple):
+    """The meaning of a request. The defaults are those of one that changes no total."""
+
+    sign: int = 0
+    """A total changes by the request's amount times this."""
+    rise: Cause = "delivery"
+    """The cause if the level of a stock rises."""
+    fall: Cause = "payment"
+    is_withdrawal: bool = False
+    """A run fails if it has such requests, and none succeeds."""
+    ends_reservation: bool = False
+    has_own_result: bool = True
+    """False if it returns the result of another request."""
+    status_of_none: str = "ok"
+
+    def flows(self, amounts: Mapping[Any, int], factor: int = 1) -> dict[Flow, int]:
+        """Return the changes by a request with these amounts, times `factor`, without those of quotas."""
+        flows = {}
+        for argument, amount in amounts.items():
+            if budget := to_budget(argument):
+                change = self.sign * amount * factor
+                cause = self.rise if change > 0 else self.fall
+                flows[budget.flow(cause if budget.kind == "stock" else "payment")] = change
+        return flows
+
+
+_LOCKS: Final = ("lock", "try_lock", "semaphore", "multi_lock", "read_lock", "write_lock")
+METHODS: Final = defaultdict(
+    Method,
+    deposit=Method(1),
+    stock_add=Method(1, fall="loss"),
+    refund=Method(1, rise="payment"),
+    **dict.fromkeys(("withdraw", "stock_order", "transfer"), Method(-1, is_withdrawal=True)),
+    **dict.fromkeys(("move", "change"), Method(1, is_withdrawal=True)),
+    confirm=Method(-1, is_withdrawal=True, ends_reservation=True),
+    cancel=Method(ends_reservation=True),
+    outcome=Method(has_own_result=False),
+    **dict.fromkeys(("balance", "stock_level"), Method(status_of_none="missing")),
+    **dict.fromkeys(_LOCKS, Method(status_of_none="lock_busy")),
+)
+"""By the name of a request, without its strategy."""
