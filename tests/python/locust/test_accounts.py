@@ -120,7 +120,7 @@ def test_timeout_of_gevent_in_the_method_ends_the_run(run_task, tmp_path):
 def test_long_set_up_is_logged(run_task):
     run = run_task(WITHDRAW, accounts=f"gevent.sleep(1.1) or {{'ann': {START}}}", more="import gevent")
     assert run.check == "passed"
-    assert re.search(r"set-up of the accounts .* \d+(\.\d)? s", run.log)
+    assert re.search(r"set-up of the accounts and stocks .* \d+(\.\d)? s", run.log)
 
 
 @pytest.mark.ci
@@ -130,7 +130,7 @@ def test_run_time_is_named_if_the_set_up_uses_it_up(run_task, processes):
     run = run_task(
         WITHDRAW, "-t", "2", *processes, accounts=accounts, more="import gevent", until=False, code=1
     )
-    assert re.search("no user .*--run-time", run.check)
+    assert re.search("accounts and stocks .*no user .*--run-time", run.check)
 
 
 @pytest.mark.parametrize(
