@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 from shared.examples.web_application import serve
-from shared.locust.locust_runs import LOCUSTFILES, ONLY_LUA, needs_locust
+from shared.locust.locust_runs import LOCUSTFILES, ONLY_LUA, balance_of, needs_locust
 from shared.locust.locust_site import START, TIMEOUT, wait_for_workers, wait_until
 from shared.processes.browser import open_browser
 
@@ -17,11 +17,28 @@ import redislock
 
 pytestmark = needs_locust
 
+BACKSPACE = "\ue003"  # in the protocol WebDriver
+
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory):
     with open_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver
+
+
+def press(browser, label):
+    button = wait_until(lambda: browser.find_elements("xpath", f"//button[.='{label}'][not(@disabled)]"))[0]
+    browser.execute_script("arguments[0].click()", button)
+
+
+def fill_in(browser, name, text):
+    field = wait_until(lambda: browser.find_elements("name", name))[0]
+    browser.execute_script("arguments[0].focus(); arguments[0].select()", field)
+    field.send_keys(text or BACKSPACE)
+
+
+def text_of(browser, selector):
+    return browser.execute_script("return document.querySelector(arguments[0])?.textContent ?? ''", selector)
 
 
 def cell(browser, name, column):
@@ -107,19 +124,14 @@ def test_tab_and_charts_in_a_browser(start, browser, server, user, arguments, ex
 
 @pytest.mark.ci
 def test_start_works_after_stop_with_workers(start, browser):
-    def press(label):
-        path = f"//button[.='{label}'][not(@disabled)]"
-        button = wait_until(lambda: browser.find_elements("xpath", path))[0]
-        browser.execute_script("arguments[0].click()", button)
-
     site = start(*ONLY_LUA, "--stop-timeout", "600", workers=2)
     browser.get(site.url)
     for runs in (1, 2):
-        press("Start")
+        press(browser, "Start")
         wait_until(lambda: site.get("/withdrawals/data")["running"] and site.ok("withdraw_lua"))
-        press("Stop")
+        press(browser, "Stop")
         wait_until(lambda runs=runs: site.log.read_text().count("consistency check: passed\n") == runs)
-        press("New")
+        press(browser, "New")
 
 
 @pytest.mark.ci
@@ -224,6 +236,40 @@ def test_every_start_counts_from_zero(start, server, user, workers):
     code, log = site.stop()
     assert code == 0, log
     assert log.count("consistency check: passed") == 2
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("processes", "declares_host"), [(0, False), (2, False), (2, True)])
+def test_empty_host_means_the_same_in_each_run(
+    start, browser, server, own_server, user, processes, declares_host
+):
+    default = f"{server.url}?prefix={user}"
+    source = TEN_CALLS + (f"Buyer.host = {default!r}\n" if declares_host else "")
+    variable = "redis://127.0.0.1:1" if declares_host else default
+    arguments = ("--processes", str(processes)) if processes else ()
+    site = start(*arguments, host=None, source=source, REDISLOCK_URL=variable)
+    wait_for_workers(site, processes)
+    browser.get(site.url)
+    for runs, (host, users) in enumerate([(own_server.url, 2), ("", 4)], 1):
+        fill_in(browser, "host", host)
+        fill_in(browser, "userCount", str(users))
+        fill_in(browser, "spawnRate", str(users))
+        press(browser, "Start")
+        wait_until(lambda users=users: site.ok("withdraw_lua") == 10 * users)
+        press(browser, "Stop")
+        wait_until(lambda runs=runs: site.log.read_text().count("consistency check: passed\n") == runs)
+        press(browser, "New")
+    assert balance_of(own_server, user) == START - 2 * 30
+    assert balance_of(server, user, prefix=user) == START - 4 * 30
+
+
+@pytest.mark.ci
+def test_empty_host_is_refused_if_the_default_is_invalid(start):
+    site = start(*ONLY_LUA, REDIS_URL="redis://127.0.0.1:1")
+    site.post("/swarm", user_count=1, spawn_rate=1)
+    wait_until(lambda: site.ok("withdraw_lua"))
+    site.post("/stop")
+    assert "REDISLOCK_URL" in site.post("/swarm", user_count=1, spawn_rate=1, host="")["message"]
 
 
 @pytest.mark.ci
