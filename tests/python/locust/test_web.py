@@ -1,6 +1,8 @@
 """Locust's web UI in a browser, with the tab "Withdrawals", for one or several processes."""
 
+import contextlib
 import json
+import os
 import re
 import signal
 import urllib.error
@@ -261,6 +263,46 @@ def test_empty_host_means_the_same_in_each_run(
         press(browser, "New")
     assert balance_of(own_server, user) == START - 2 * 30
     assert balance_of(server, user, prefix=user) == START - 4 * 30
+
+
+def wait_for_status(browser, status):
+    """Wait until Locust's own page shows this state."""
+    wait_until(lambda: status in text_of(browser, "header").upper())
+
+
+@pytest.mark.ci
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("workers", [0, 1])
+def test_page_of_locust_follows_a_slow_set_up(start, browser, own_server, user, workers):
+    @contextlib.contextmanager
+    def start_with_silent_server(timeout):
+        fill_in(browser, "host", f"{own_server.url}?timeout={timeout}")
+        os.kill(own_server.pid, signal.SIGSTOP)
+        try:
+            press(browser, "Start")
+            wait_for_status(browser, "SPAWNING")  # the page has requested the state
+            yield
+        finally:
+            os.kill(own_server.pid, signal.SIGCONT)
+
+    site = start(workers=workers, host=own_server.url, source=TEN_CALLS)
+    browser.get(f"{site.url}/?tab=withdrawals")
+    with start_with_silent_server(60):
+        press(browser, "Stop")
+        wait_until(lambda: "no user started" in cell(browser, "Consistency check", 2))
+    press(browser, "New")
+    with start_with_silent_server(60):
+        assert site.get("/withdrawals/data")["running"]
+    wait_until(lambda: count_in_table(browser, "withdraw_lua") == 10)
+    press(browser, "Stop")
+    wait_until(lambda: cell(browser, "Consistency check", 2) == "passed")
+    press(browser, "New")
+    with start_with_silent_server(4):
+        wait_until(lambda: "could not create the account" in cell(browser, "Consistency check", 2))
+        wait_for_status(browser, "STOPPED")
+    code, log = site.stop()
+    assert code == 1, log
+    assert "Traceback" not in log
 
 
 @pytest.mark.ci
