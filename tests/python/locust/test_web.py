@@ -29,7 +29,8 @@ def browser(tmp_path_factory):
 
 
 def press(browser, label):
-    button = wait_until(lambda: browser.find_elements("xpath", f"//button[.='{label}'][not(@disabled)]"))[0]
+    path = f"//button[.='{label}'][not(@disabled)]"
+    button = wait_until(lambda: browser.find_elements("xpath", path))[0]
     browser.execute_script("arguments[0].click()", button)
 
 
@@ -303,6 +304,29 @@ def test_page_of_locust_follows_a_slow_set_up(start, browser, own_server, user, 
     code, log = site.stop()
     assert code == 1, log
     assert "Traceback" not in log
+
+
+@pytest.mark.ci
+def test_edit_must_keep_the_strategies(start, browser):
+    site = start("WithdrawingUser", "--strategies", "lua,watch")
+    browser.get(site.url)
+    press(browser, "Start")
+    wait_until(lambda: site.ok("withdraw_lua"))
+    press(browser, "Edit")
+    press(browser, "Custom parameters")
+    wait_until(lambda: browser.find_element("name", "strategies").is_displayed())
+    fill_in(browser, "strategies", "lock")
+    fill_in(browser, "userCount", "3")
+    press(browser, "Update")
+    press(browser, "Logs")
+    wait_until(lambda: re.search("--strategies .*lua,watch .*Stop", text_of(browser, "#root")))
+    assert site.get("/stats/requests")["user_count"] == 1
+    assert not site.post("/swarm", user_count=2, spawn_rate=2, strategies="watch,lua")["success"]
+    assert site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua, watch")["success"]
+    site.post("/stop")
+    assert not site.ok("withdraw_lock")
+    assert site.post("/swarm", user_count=1, spawn_rate=1, strategies="lock")["success"]
+    wait_until(lambda: site.ok("withdraw_lock"))
 
 
 @pytest.mark.ci
