@@ -53,6 +53,8 @@ class CheckedUser:
     """What a run needs of its user classes. `RedisLockUser` and `ServiceUser` implement it."""
 
     client_options: ClassVar[Mapping[str, Any]] = {}
+    _strategy_in_turn: str | None = None
+    """The last result of `take_turns`. Before the first: None during `on_start`, and then an empty text."""
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:

@@ -1,10 +1,11 @@
 """The strategies take turns, and the table and the charts compare them fairly."""
 
+import csv
 import re
 from statistics import median
 
 import pytest
-from shared.locust.locust_runs import needs_locust
+from shared.locust.locust_runs import in_one_and_two_processes, needs_locust
 from shared.locust.locust_site import wait_until
 
 pytestmark = needs_locust
@@ -42,6 +43,38 @@ def test_table_and_chart_divide_by_the_time_of_the_turns(start, workers):
     for name in ("withdraw_lua", "withdraw_watch"):
         points = [each["ok"][name] for each in data["samples"] if name in each["ok"]]
         assert [int(rates[name]), median(points)] == pytest.approx([40, 40], rel=0.2)
+
+
+OTHER_STRATEGIES = """
+Buyer.stocks = classmethod(lambda cls, environment: {"seat": 10**9})
+Buyer.on_start = lambda self: self.client.withdraw_lua("ann", 1)  # before the first turn
+
+class Agent(Buyer):
+    def work(self):
+        self.client.stock("seat").order(1, uuid.uuid4(), strategy="watch")
+        time.sleep(0.01)
+
+Agent.tasks = [Agent.work]
+"""
+
+
+@pytest.mark.ci
+@in_one_and_two_processes
+def test_request_with_a_fixed_strategy_counts_the_whole_run(run_task, tmp_path, processes):
+    task = """
+        self.client.withdraw("ann", 1, strategy=self.take_turns(["lua", "lock", "watch"]))
+        self.client.stock("seat").order(1, uuid.uuid4(), strategy="lua")
+        self.client.balance("ann")
+        time.sleep(0.01)
+    """
+    arguments = "-t", "4s", "--csv", tmp_path / "run", *processes
+    run_task(task, *arguments, more=OTHER_STRATEGIES, until={"requests": 10**9})
+    rows = csv.DictReader((tmp_path / "run.redislock.csv").read_text(encoding="utf-8").splitlines())
+    seconds = {row["request"]: int(row["ok"]) / float(row["rate"]) for row in rows if row["rate"]}
+    whole = pytest.approx(seconds["balance"], rel=0.2)
+    assert seconds["stock_order_lua"] == whole
+    assert seconds["stock_order_watch"] == whole
+    assert sum(seconds[f"withdraw_{strategy}"] for strategy in ("lua", "lock", "watch")) == whole
 
 
 @pytest.mark.parametrize("method", ["withdraw", "stock_order"])
