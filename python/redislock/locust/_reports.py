@@ -63,8 +63,8 @@ def _write(name: str, text: str) -> None:
 def _as_csv(run: Run) -> str:
     """Return one line for each row of the table. Without rows, one line has the check and the warning."""
     notes = {"consistency_check": _as_text(run.final_conclusion), "warning": _as_text(run.results.warning())}
-    text = io.StringIO()
-    writer = csv.DictWriter(text, [*_COLUMNS, *notes], lineterminator="\n", quoting=csv.QUOTE_STRINGS)
+    text, columns = io.StringIO(), [*_COLUMNS, *notes, "max_ms"]
+    writer = csv.DictWriter(text, columns, lineterminator="\n", quoting=csv.QUOTE_STRINGS)
     writer.writeheader()
     writer.writerows([_cells(row) | notes for row in run.results.rows()] or [notes])
     return text.getvalue()
@@ -78,6 +78,7 @@ def _cells(row: ResultRow) -> dict[str, object]:
         "rate": row.rate,
         "mean_ms": row.mean_ms,
         "p99_ms": row.p99_ms,
+        "max_ms": row.max_ms,
     }
 
 

@@ -34,7 +34,7 @@ def test_run_ends_with_0_and_every_call_finishes(server, user, processes):
         (longest,) = [entry["max_response_time"] for entry in run.entries if entry["name"] == name]
         assert 0 < row["mean"] <= 1.005 * longest  # with three digits
         assert 0 < row["p99"] <= 1.005 * longest
-        assert "max" not in row
+        assert row["max"] >= 0.995 * longest
         assert row["error"] == 0
         assert "insufficient" not in row  # contains only zeros
     assert run.log.rindex("Aggregated") < run.log.index("\nrequest  ")

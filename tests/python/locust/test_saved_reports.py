@@ -73,6 +73,20 @@ def test_files_are_saved_after_a_signal(run_task, tmp_path, number, processes):
     assert read_page(tmp_path / "report.redislock.html")["consistency"] == run.check
 
 
+def test_server_that_stands_still_shows_in_the_longest_latency(run_task, own_server, tmp_path):
+    task = f"""
+        if next(numbers) == 100:
+            os.kill({own_server.pid}, signal.SIGSTOP)
+            gevent.get_hub().loop.update_now()
+            gevent.spawn_later(0.7, os.kill, {own_server.pid}, signal.SIGCONT)
+        {WITHDRAW}
+    """
+    run = run_task(task, "--csv", tmp_path / "report", users=2, until={"requests": 2000})
+    printed, (row,) = run.table()["withdraw_lua"], read_csv(tmp_path / "report.redislock.csv")
+    assert printed["p99"] < 600 < printed["max"] == pytest.approx(float(row["max_ms"]), rel=0.01)
+    assert list(row)[-1] == "max_ms"
+
+
 def test_without_a_run_the_page_says_so(start, tmp_path):
     assert start("--html", tmp_path / "report.html").stop()[0] == 0
     assert read_page(tmp_path / "report.redislock.html")["consistency"] == "none, because no run has started"
@@ -189,4 +203,5 @@ print(json.dumps([error, [dataclasses.asdict(row) for row in results(environment
     assert "RedisLockUser" in error
     counts = row.pop("counts")
     assert (counts["ok"], counts["conflict"], counts["error"]) == (95, 5, 0)
+    assert row.pop("max_ms") == 70
     assert row == {"request": "withdraw_watch", "gave_up": 0.05, "rate": 9.5, "mean_ms": 2.5, "p99_ms": 2.5}
