@@ -6,6 +6,7 @@ import io
 from pathlib import Path
 from typing import Any, Final
 
+from locust.env import Environment
 from locust.html import process_html_filename
 from locust.runners import WorkerRunner
 from locust.stats import console_logger
@@ -19,14 +20,34 @@ _COLUMNS: Final = ("request", *STATUSES, "gave_up", "rate", "mean_ms", "p99_ms")
 _STARTS_OF_FORMULAS: Final = ("=", "+", "-", "@")
 
 
-def _options(run: Run) -> Any:
-    """Return Locust's options, or None in a worker: it saves nothing, even with the master's options."""
-    return None if isinstance(run.runner, WorkerRunner) else run.environment.parsed_options
+def _file_names(environment: Environment) -> dict[str, str]:
+    """Return the names of our ``page`` and our ``table``, and of Locust's page, as far as they are wanted."""
+    if isinstance(environment.runner, WorkerRunner):  # it saves nothing, even with the master's options
+        return {}
+    options: Any = copy.copy(environment.parsed_options)
+    names = {}
+    if getattr(options, "html_file", None):
+        process_html_filename(options)  # replaces {u}, {r} and {t}
+        names["locust"] = options.html_file
+        names["page"] = f"{options.html_file.removesuffix('.html')}.redislock.html"
+    if prefix := getattr(options, "csv_prefix", None):
+        names["table"] = f"{prefix}.redislock.csv"
+    return names
 
 
 def saves_page(run: Run) -> bool:
     """Return whether this process will save the page with the charts."""
-    return bool(getattr(_options(run), "html_file", None))
+    return "page" in _file_names(run.environment)
+
+
+def delete_earlier_files(environment: Environment) -> None:
+    """Delete the files that this process would replace at its exit, because it may fail before that."""
+    for name in _file_names(environment).values():
+        try:
+            if Path(name).is_file(follow_symlinks=False):  # not /dev/stdout
+                Path(name).unlink()
+        except OSError as error:
+            logger.error("cannot delete the earlier %s: %s", printable(name), error)
 
 
 class Reports:
@@ -41,12 +62,10 @@ class Reports:
         if self._are_saved:  # after SIGTERM, Locust can fire `quit` twice
             return
         self._are_saved = True
-        options = copy.copy(_options(self._run))
-        if saves_page(self._run):
-            process_html_filename(options)  # replaces {u}, {r} and {t}
-            _write(f"{options.html_file.removesuffix('.html')}.redislock.html", saved_page(self._run))
-        if prefix := getattr(options, "csv_prefix", None):
-            _write(f"{prefix}.redislock.csv", _as_csv(self._run))
+        names = _file_names(self._run.environment)
+        for kind, render in {"page": saved_page, "table": _as_csv}.items():
+            if kind in names:
+                _write(names[kind], render(self._run))
 
 
 def _write(name: str, text: str) -> None:

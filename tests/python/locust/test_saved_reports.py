@@ -87,6 +87,16 @@ def test_server_that_stands_still_shows_in_the_longest_latency(run_task, own_ser
     assert list(row)[-1] == "max_ms"
 
 
+@in_one_and_two_processes
+def test_failed_start_leaves_no_earlier_results(run_task, tmp_path, processes):
+    files = "--html", tmp_path / "{u}.html", "--csv", tmp_path / "8"
+    run_task(WITHDRAW, *files)
+    earlier = {"8.html", "8.redislock.html", "8.redislock.csv"}
+    assert earlier < {file.name for file in tmp_path.iterdir()}
+    run_task(WITHDRAW, *files, *processes, "--host", "http://127.0.0.1:1", until=False, code=2)
+    assert earlier.isdisjoint(file.name for file in tmp_path.iterdir())
+
+
 def test_without_a_run_the_page_says_so(start, tmp_path):
     assert start("--html", tmp_path / "report.html").stop()[0] == 0
     assert read_page(tmp_path / "report.redislock.html")["consistency"] == "none, because no run has started"
