@@ -1,23 +1,27 @@
 """A bank as a load test: `locust -f locust/bank.py --headless -u 64 -r 64 --strategy lua`.
 
-Each user makes the payments in PLAN once. Then the run ends, and compares the final balances with the
-expected ones. With `--strategy naive`, they differ, and the exit code is 1. --processes can be used.
+When all users have started, each makes the payments in PLAN once. Then the run compares the final balances
+with the expected ones, and ends. With `--strategy naive`, they differ, and the exit code is 1.
+--processes and the web UI can be used.
 The server is that of `--host redis://…` or REDISLOCK_URL.
 """
 
-import itertools
 from typing import Any, ClassVar
 
 import gevent
+from gevent.event import Event
 from locust import constant, events, task
 from locust.env import Environment
-from locust.runners import WorkerRunner
+from locust.rpc import Message
 
 from redislock.locust import RedisLockUser
 
 START = {"bank-ann": 1000, "bank-bob": 500}
 # Positive amounts are deposits. Each user deposits first, so that no withdrawal is refused.
 PLAN = [("bank-ann", 100), ("bank-ann", -30), ("bank-bob", 50), ("bank-bob", -45)]
+
+all_started = Event()
+finished: list[Message] = []  # one from each customer of this run, in the master or the only process
 
 
 @events.init_command_line_parser.add_listener
@@ -37,6 +41,7 @@ class Customer(RedisLockUser):
 
     @task
     def pay(self) -> None:
+        all_started.wait()  # with a slow ramp-up, no payments would overlap
         for account, amount in PLAN:
             if amount > 0:
                 self.client.deposit(account, amount)
@@ -52,21 +57,36 @@ class Customer(RedisLockUser):
                 return
 
 
+@events.test_start.add_listener
+def begin_run(**_: object) -> None:
+    all_started.clear()
+    finished.clear()
+
+
+@events.spawning_complete.add_listener
+@events.test_stopping.add_listener  # after a stop during the ramp-up, no user may wait any longer
+def let_users_begin(**_: object) -> None:
+    all_started.set()
+
+
 @events.init.add_listener
 def end_when_all_are_done(environment: Environment, **_: object) -> None:
-    done = itertools.count(1)
-
-    def on_done(**_: object) -> None:
-        if next(done) == environment.runner.target_user_count:
-            gevent.spawn(environment.runner.quit)
+    def on_done(msg: Message, **_: object) -> None:
+        finished.append(msg)
+        if len(finished) == environment.runner.target_user_count:
+            gevent.spawn(end_run, environment)
 
     environment.runner.register_message("customer_done", on_done)
 
 
-@events.quitting.add_listener
-def compare_balances(environment: Environment, **_: object) -> None:
-    if isinstance(environment.runner, WorkerRunner):
-        return
+def end_run(environment: Environment) -> None:
+    try:
+        compare_balances(environment)
+    finally:
+        gevent.spawn(environment.runner.stop if environment.web_ui else environment.runner.quit)
+
+
+def compare_balances(environment: Environment) -> None:
     users = environment.runner.target_user_count
     with Customer.make_client(environment) as client:
         for account, start in START.items():

@@ -1,7 +1,8 @@
 """A sale as a load test: `locust -f locust/sale.py --headless -u 40 -r 40 --strategy lua`.
 
-Each user orders one of 10 items once. Then the run ends, and prints how many were sold and refused.
-With `--strategy naive`, more than 10 are sold, and the exit code is 1. --processes can be used.
+When all users have started, each orders one of 10 items once. Then the run ends, and prints how many were
+sold and refused. With `--strategy naive`, more than 10 are sold, and the exit code is 1.
+--processes and the web UI can be used.
 The server is that of `--host redis://…` or REDISLOCK_URL.
 """
 
@@ -10,6 +11,7 @@ from typing import Any, ClassVar
 from uuid import uuid4
 
 import gevent
+from gevent.event import Event
 from locust import constant, events, task
 from locust.env import Environment
 from locust.rpc import Message
@@ -18,6 +20,9 @@ from redislock.locust import RedisLockUser
 
 ITEM = "sale-seat"
 LEVEL = 10
+
+all_started = Event()
+statuses = Counter[str]()  # of this run's buyers, in the master or the only process
 
 
 @events.init_command_line_parser.add_listener
@@ -37,6 +42,7 @@ class Buyer(RedisLockUser):
 
     @task
     def buy(self) -> None:
+        all_started.wait()  # with a slow ramp-up, no orders would overlap
         self.environment.runner.send_message("buyer_done", self.order())
 
     def order(self) -> str:
@@ -49,14 +55,24 @@ class Buyer(RedisLockUser):
                 return status
 
 
+@events.test_start.add_listener
+def begin_run(**_: object) -> None:
+    all_started.clear()
+    statuses.clear()
+
+
+@events.spawning_complete.add_listener
+@events.test_stopping.add_listener  # after a stop during the ramp-up, no user may wait any longer
+def let_users_begin(**_: object) -> None:
+    all_started.set()
+
+
 @events.init.add_listener
 def end_when_all_are_done(environment: Environment, **_: object) -> None:
-    statuses = Counter[str]()
-
     def on_done(msg: Message, **_: object) -> None:
         statuses[msg.data] += 1
         if statuses.total() == environment.runner.target_user_count:
             print(f"{ITEM}: {statuses['ok']} sold, {statuses['insufficient']} refused")
-            gevent.spawn(environment.runner.quit)
+            gevent.spawn(environment.runner.stop if environment.web_ui else environment.runner.quit)
 
     environment.runner.register_message("buyer_done", on_done)

@@ -8,6 +8,7 @@ import pytest
 from shared.locust.locust_runs import (
     LOCUSTFILES,
     balance_of,
+    in_one_and_two_processes,
     needs_locust,
     run_locust,
     run_program,
@@ -96,3 +97,12 @@ def test_pytest_example_of_the_guide(tmp_path, strategy, code, check):
     (tmp_path / "test_load.py").write_text(snippet_with("def test_load_"))
     done = programs.run([sys.executable, "-m", "pytest", "-s"], code, cwd=tmp_path)
     assert f"consistency check: {check}" in done.stderr
+
+
+@pytest.mark.ci
+@in_one_and_two_processes
+@pytest.mark.parametrize(("file", "check"), [("sale.py", "sale-seat: sold "), ("bank.py", "lost ")])
+def test_naive_example_fails_with_one_new_user_per_second(server, user, processes, file, check):
+    options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": False, "code": 1}
+    run = run_locust("--strategy", "naive", "-r", "1", *processes, file=file, users=4, **options)
+    assert run.check.startswith(check)

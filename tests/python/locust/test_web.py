@@ -330,6 +330,33 @@ def test_edit_must_keep_the_strategies(start, browser):
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("processes", [0, 2])
+@pytest.mark.parametrize(
+    ("file", "line", "failure"),
+    [
+        ("sale.py", "sale-seat: 10 sold, 4 refused\n", "sale-seat: sold "),
+        ("bank.py", f"bank-ann: expected {1000 + 14 * 70}, found {1000 + 14 * 70}\n", "lost "),
+    ],
+    ids=["sale", "bank"],
+)
+def test_each_run_of_an_example_counts_anew(start, browser, user, processes, file, line, failure):
+    source = (LOCUSTFILES / file).read_text(encoding="utf-8") + "import functools\n"
+    source += "print = functools.partial(print, flush=True)\n"
+    arguments = ("--processes", str(processes)) if processes else ()
+    site = start("--key-prefix", user, *arguments, source=source)
+    for runs, (strategy, users) in enumerate([("naive", 40), ("lua", 14)], 1):
+        wait_for_workers(site, processes)
+        site.post("/swarm", user_count=users, spawn_rate=users, strategy=strategy)
+        wait_until(lambda runs=runs: site.log.read_text().count("consistency check: ") == runs)
+    first, second = re.findall("consistency check: (.*)", site.log.read_text())
+    assert (first.startswith(failure), second) == (True, "passed")
+    assert line in site.log.read_text()
+    browser.get(f"{site.url}/?tab=withdrawals")
+    wait_until(lambda: cell(browser, "Consistency check", 2) == "passed")
+    assert site.stop()[0] == 1
+
+
+@pytest.mark.ci
 def test_empty_host_is_refused_if_the_default_is_invalid(start):
     site = start(*ONLY_LUA, REDIS_URL="redis://127.0.0.1:1")
     site.post("/swarm", user_count=1, spawn_rate=1)
