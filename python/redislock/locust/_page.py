@@ -2,25 +2,30 @@
 
 import json
 import time
+from datetime import UTC, datetime
 from importlib.resources import files
 from typing import Any, Final, NoReturn
 
 import gevent
 from locust.runners import WORKER_REPORT_INTERVAL, MasterRunner
 
+from redislock._base.text import brief_duration
 from redislock.load._chart_styles import line_styles
-from redislock.locust._results import NOTE
+from redislock.locust._results import CHECK, NOTE, REQUEST_TYPE
 from redislock.locust._run import Run
 
 _LIVE_SAMPLES: Final = 900  # seconds; the page requests all of them again in each second
+_LONG_WAIT: Final = 1.5  # seconds; by default, the strategy lock waits for one
+_SAME_TIME: Final = 0.1  # seconds; an earlier reset of the statistics is not mentioned
 
 
-def sample_latencies(run: Run) -> NoReturn:
-    """Collect the points of the chart of latencies. Call this in a greenlet of its own."""
+def sample_each_second(run: Run) -> NoReturn:
+    """Collect the latencies for the chart, and count the users. Call this in a greenlet of its own."""
     while True:
         gevent.sleep(1.5 - time.time() % 1)  # until the middle of the next second
         if run.running:
             run.results.sample_latencies()
+            run.count_users()
 
 
 def live_page() -> str:
@@ -32,11 +37,29 @@ def live_data(run: Run) -> dict[str, Any]:
     """Return what the page shows now."""
     # The last seconds are incomplete until all workers have reported them.
     delay = WORKER_REPORT_INTERVAL + 1 if run.running and isinstance(run.runner, MasterRunner) else 0
-    return _data(run, live_check(run), run.results.samples(time.time() - delay, _LIVE_SAMPLES))
+    data = _data(run, live_check(run), run.results.samples(time.time() - delay, _LIVE_SAMPLES))
+    state = "running" if run.running else "ended" if run.id else "not started"
+    return data | {"state": state, "trouble": _trouble(run, delay) if run.running else ""}
+
+
+def _trouble(run: Run, delay: float) -> str:
+    """Return what keeps the calls from succeeding now, or an empty text."""
+    notes, now = [], int(time.time())
+    if run.budgets is None and not run.conclusion:
+        notes.append("The users wait for the set-up of the accounts and stocks.")
+    if run.longest_wait > _LONG_WAIT:
+        notes.append(f"A call has had no reply for {brief_duration(run.longest_wait)}.")
+    failures = run.environment.stats.total.num_fail_per_sec
+    if any(failures.get(second) for second in range(now - 2 - int(delay), now + 1)):
+        notes.append('Calls are failing; see the tab "Failures" in Locust.')
+    return " ".join(notes)
 
 
 def live_check(run: Run) -> str:
     """Return what the web UI says about the consistency check. The text is empty if there is none."""
+    row = run.environment.stats.entries.get((CHECK, REQUEST_TYPE))
+    if not run.running and not (row and row.num_requests):  # "Reset" has cleared it with the table
+        return ""
     return run.conclusion or ("at the end of the run" if run.running and run.budgets else "")
 
 
@@ -48,15 +71,34 @@ def saved_page(run: Run) -> str:
 def _data(run: Run, check: str, samples: list[dict[str, Any]]) -> dict[str, Any]:
     drawn = {name for sample in samples for name in sample["ok"]}
     return {
+        "locustfile": run.environment.locustfile or "Locust",
+        "facts": _facts(run),
         "running": run.running,
-        "passed": bool(run.check),
-        "failed": bool(run.conclusion) and not run.check,
+        "passed": bool(check and run.check),
+        "failed": bool(check) and run.has_failed_check,
         "consistency": check,
         "warning": run.results.warning(),
         "table": run.results.table(),
         "samples": samples,
         "lines": [style._asdict() for style in line_styles(drawn)],
     }
+
+
+def _facts(run: Run) -> list[tuple[str, str]]:
+    """Return what was measured, for the heading. A list, because Flask would sort a dict."""
+    if not run.id:
+        return []
+    start = run.results.started_at
+    end = run.results.stopped_at or time.time()
+    duration = brief_duration(end - start)
+    if start + _SAME_TIME < run.results.begin < end:
+        duration += f", of which the table has the last {brief_duration(end - run.results.begin)}"
+    return [
+        ("Date", f"{datetime.fromtimestamp(start, UTC):%Y-%m-%d %H:%M:%S} UTC"),
+        ("Users (peak)", f"{run.most_users:,}"),
+        ("Duration", duration),
+        ("Server", ", ".join(run.servers)),
+    ]
 
 
 def _render(data: dict[str, Any] | None) -> str:

@@ -3,6 +3,7 @@
 import csv
 import json
 import re
+from datetime import UTC, datetime
 
 import pytest
 from shared.examples.doc_snippets import last_snippet
@@ -147,9 +148,10 @@ CART = f"""
 """
 
 
-def test_page_needs_no_server_and_names_stay_text(run_task, tmp_path):
+def test_page_needs_no_server_and_names_stay_text(run_task, server, tmp_path):
     files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
-    run = run_task(CART, *files, "-t", "6s", users=1, until=False)
+    more = f"events.init.add_listener(lambda environment, **_: setattr(environment, 'locustfile', {MARKUP!r}))"
+    run = run_task(CART, *files, "-t", "6s", more=more, users=1, until=False)
     requests = [row["request"] for row in read_csv(tmp_path / "report.redislock.csv")]
     assert {"'=1+1", "'+1", "'-1", "' @SUM(1)", r'a,"b"\n=1', MARKUP} < {*requests}
     with open_browser(tmp_path / "profile") as browser:
@@ -168,6 +170,24 @@ def test_page_needs_no_server_and_names_stay_text(run_task, tmp_path):
             assert len({*values(f"{chart} polyline", "getComputedStyle(each).stroke")}) == len(requests)
         markers = values("td path", "each.getAttribute('d') + each.hasAttribute('stroke')")
         assert len({*markers}) == len(requests)
+
+        date, users, duration, url, *_ = values("dd", "each.textContent")
+        age = datetime.now(UTC) - datetime.strptime(date.replace("UTC", "+0000"), "%Y-%m-%d %H:%M:%S %z")
+        assert 0 < age.total_seconds() < 600
+        assert (users, url) == ("1", f"{server.url}/0")
+        assert float(duration.removesuffix(" s")) == pytest.approx(6, abs=2)
+        assert values("h1, a", "each.textContent") == [MARKUP]
+        assert browser.title.startswith(f"{MARKUP} · {date}")
+
+        phone = {"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+        browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", phone)
+        (header,) = values("thead tr", "[...each.cells].map(cell => cell.textContent)")
+        rates = f"td:nth-child({header.index('rate') + 1})"
+        values(rates, "each.scrollIntoView({inline: 'end'})")
+        name, rate = (values(cells, "each.getBoundingClientRect()")[0] for cells in ("td", rates))
+        assert 0 <= name["left"] < name["right"] <= rate["left"] < rate["right"] <= 390
+        assert values(".results", "each.scrollLeft > 0") == [True]
+        assert values("html", "each.scrollWidth <= 390") == [True]
 
 
 @pytest.mark.parametrize(

@@ -125,6 +125,60 @@ def test_tab_and_charts_in_a_browser(start, browser, server, user, arguments, ex
     assert "Traceback" not in log
 
 
+def facts(browser):
+    script = "return [...document.querySelectorAll('dt')].map(e => [e.textContent, e.nextSibling.textContent])"
+    return dict(browser.execute_script(script))
+
+
+@pytest.mark.ci
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("workers", [0, 1])
+def test_live_page_says_what_it_shows(start, browser, own_server, user, workers):
+    def wait_for(selector, text):
+        wait_until(lambda: text in text_of(browser, selector))
+
+    site = start(*ONLY_LUA, workers=workers, host=f"{own_server.url}?timeout=7")
+    browser.get(f"{site.url}/withdrawals")
+    wait_for("#state", "not started")
+    assert (text_of(browser, "h1"), facts(browser)) == ("locustfile.py", {})
+    site.post("/swarm", user_count=2, spawn_rate=2)
+    wait_until(lambda: count_in_table(browser, "withdraw_lua") and facts(browser)["Users (peak)"] == "2")
+    assert text_of(browser, "#state") == "State: running."
+    assert facts(browser)["Server"].startswith(own_server.url)
+    wait_until(lambda: not text_of(browser, "#trouble"))
+    os.kill(own_server.pid, signal.SIGSTOP)
+    wait_for("#trouble", "no reply")
+    wait_for("#trouble", "failing")
+    os.kill(own_server.pid, signal.SIGCONT)
+    wait_until(lambda: not text_of(browser, "#trouble"))
+    with redislock.Client(own_server.url) as client:
+        client.deposit(user, 1_000_000)
+    site.post("/stop")
+    wait_for("#state", "ended")
+    assert text_of(browser, "#consistency").startswith("Consistency check: lost ")
+    first_title = browser.title
+
+    browser.find_element("link text", "Back to Locust").click()
+    wait_until(lambda: cell(browser, "Consistency check", 2).startswith("FAILED: lost "))
+    assert int(cell(browser, "withdraw_lua", 7)) > 6000  # the longest latency
+    page = cell(browser, "Charts", 2)
+    press(browser, "Reset")
+    wait_until(lambda: not cell(browser, "Consistency check", 2))
+    browser.get(page)
+    wait_for("#state", "ended")
+    assert text_of(browser, "#consistency") == text_of(browser, "tbody") == ""
+
+    wait_for_workers(site, workers)
+    site.post("/swarm", user_count=1, spawn_rate=1)
+    wait_until(lambda: count_in_table(browser, "withdraw_lua"))
+    assert site.stop()[0] == 1
+    wait_for("#trouble", "No reply from Locust")
+    assert text_of(browser, "#state") == "State: ended."
+    assert text_of(browser, "#consistency") == "Consistency check: passed"
+    assert facts(browser)["Users (peak)"] == "1"
+    assert browser.title != first_title
+
+
 @pytest.mark.ci
 def test_start_works_after_stop_with_workers(start, browser):
     site = start(*ONLY_LUA, "--stop-timeout", "600", workers=2)
@@ -179,7 +233,7 @@ class Buyer(RedisLockUser):
     ("workers", "lost"),
     [(0, 0), pytest.param(0, 5, marks=pytest.mark.ci), pytest.param(2, 0, marks=pytest.mark.ci)],
 )
-def test_button_resets_the_table_but_not_the_consistency_check(start, server, user, workers, lost):
+def test_button_resets_the_page_but_the_check_covers_the_whole_run(start, server, user, workers, lost):
     site = start(workers=workers, source=TEN_CALLS)
     with redislock.Client(server.url) as client:
         site.post("/swarm", user_count=4, spawn_rate=4)
@@ -192,12 +246,14 @@ def test_button_resets_the_table_but_not_the_consistency_check(start, server, us
         wait_until(lambda: site.ok("withdraw_lua") >= 20)
     site.post("/stop")
     assert site.ok("withdraw_lua") == 20
+    assert site.get("/withdrawals/data")["consistency"].startswith("lost " if lost else "passed")
     site.press_reset()
     report = site.get("/withdrawals/data")
     assert not report["table"]
     assert not report["samples"]
-    assert report["consistency"].startswith("lost " if lost else "passed")
+    assert (report["consistency"], report["passed"], report["failed"]) == ("", False, False)
     code, log = site.stop()
+    assert f"consistency check: {'lost ' if lost else 'passed'}" in log
     assert code == bool(lost), log
     assert "Traceback" not in log
 
