@@ -83,7 +83,7 @@ def end_run(environment: Environment) -> None:
     try:
         compare_balances(environment)
     finally:
-        gevent.spawn(environment.runner.stop if environment.web_ui else environment.runner.quit)
+        (environment.runner.stop if environment.web_ui else environment.runner.quit)()
 
 
 def compare_balances(environment: Environment) -> None:

@@ -150,7 +150,7 @@ CART = f"""
 
 def test_page_needs_no_server_and_names_stay_text(run_task, server, tmp_path):
     files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
-    more = f"events.init.add_listener(lambda environment, **_: setattr(environment, 'locustfile', {MARKUP!r}))"
+    more = f"@events.init.add_listener\ndef rename(environment, **_): environment.locustfile = {MARKUP!r}"
     run = run_task(CART, *files, "-t", "6s", more=more, users=1, until=False)
     requests = [row["request"] for row in read_csv(tmp_path / "report.redislock.csv")]
     assert {"'=1+1", "'+1", "'-1", "' @SUM(1)", r'a,"b"\n=1', MARKUP} < {*requests}

@@ -7,7 +7,7 @@ import re
 import signal
 import urllib.error
 import urllib.request
-from itertools import pairwise
+from itertools import batched, pairwise
 
 import pytest
 from shared.examples.web_application import serve
@@ -126,8 +126,8 @@ def test_tab_and_charts_in_a_browser(start, browser, server, user, arguments, ex
 
 
 def facts(browser):
-    script = "return [...document.querySelectorAll('dt')].map(e => [e.textContent, e.nextSibling.textContent])"
-    return dict(browser.execute_script(script))
+    script = "return [...document.querySelectorAll('dt, dd')].map(each => each.textContent)"
+    return dict(batched(browser.execute_script(script), 2, strict=True))
 
 
 @pytest.mark.ci
@@ -354,7 +354,7 @@ def test_page_of_locust_follows_a_slow_set_up(start, browser, own_server, user, 
     press(browser, "Stop")
     wait_until(lambda: cell(browser, "Consistency check", 2) == "passed")
     press(browser, "New")
-    with start_with_silent_server(4):
+    with start_with_silent_server(5):
         wait_until(lambda: "could not create the account" in cell(browser, "Consistency check", 2))
         wait_for_status(browser, "STOPPED")
     code, log = site.stop()
