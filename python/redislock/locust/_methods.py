@@ -17,7 +17,12 @@ class Method(NamedTuple):
     fall: Cause = "payment"
     is_withdrawal: bool = False
     """A run fails if it has such requests, and none succeeds."""
-    ends_reservation: bool = False
+    is_sent_in_stop: bool = False
+    """Whether it may change a total when the run accepts no new changes."""
+    can_sell_out: bool = True
+    """Whether ``insufficient`` means that a stock was sold out. For a refund, less is left to refund."""
+    harmless_states: tuple[str, ...] = ()
+    """If the reservation has one of these states, no status is a failure."""
     has_own_result: bool = True
     """False if it returns the result of another request."""
     status_of_none: str = "ok"
@@ -38,11 +43,12 @@ METHODS: Final = defaultdict(
     Method,
     deposit=Method(1),
     stock_add=Method(1, fall="loss"),
-    refund=Method(1, rise="payment"),
+    refund=Method(1, rise="payment", can_sell_out=False),
     **dict.fromkeys(("withdraw", "stock_order", "transfer"), Method(-1, is_withdrawal=True)),
     **dict.fromkeys(("move", "change"), Method(1, is_withdrawal=True)),
-    confirm=Method(-1, is_withdrawal=True, ends_reservation=True),
-    cancel=Method(ends_reservation=True),
+    confirm=Method(-1, is_withdrawal=True, is_sent_in_stop=True),
+    # Also at the end of a `with` block that has confirmed or cancelled by id.
+    cancel=Method(harmless_states=("confirmed", "refunded", "cancelled")),
     outcome=Method(has_own_result=False),
     **dict.fromkeys(("balance", "stock_level"), Method(status_of_none="missing")),
     **dict.fromkeys(_LOCKS, Method(status_of_none="lock_busy")),
