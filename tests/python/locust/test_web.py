@@ -308,13 +308,14 @@ def test_empty_host_means_the_same_in_each_run(
     arguments = ("--processes", str(processes)) if processes else ()
     site = start(*arguments, host=None, source=source, REDISLOCK_URL=variable)
     wait_for_workers(site, processes)
-    browser.get(site.url)
+    browser.get(f"{site.url}/?tab=withdrawals")
     for runs, (host, users) in enumerate([(own_server.url, 2), ("", 4)], 1):
         fill_in(browser, "host", host)
         fill_in(browser, "userCount", str(users))
         fill_in(browser, "spawnRate", str(users))
         press(browser, "Start")
         wait_until(lambda users=users: site.ok("withdraw_lua") == 10 * users)
+        wait_until(lambda host=host: cell(browser, "Server", 2).startswith(host or server.url))
         press(browser, "Stop")
         wait_until(lambda runs=runs: site.log.read_text().count("consistency check: passed\n") == runs)
         press(browser, "New")
@@ -364,10 +365,15 @@ def test_page_of_locust_follows_a_slow_set_up(start, browser, own_server, user, 
 
 @pytest.mark.ci
 def test_edit_must_keep_the_strategies(start, browser):
-    site = start("WithdrawingUser", "--strategies", "lua,watch")
-    browser.get(site.url)
-    press(browser, "Start")
+    site = start("WithdrawingUser")
+    site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua,watch")
     wait_until(lambda: site.ok("withdraw_lua"))
+    browser.get(site.url)  # the page does not know the form of this run
+    press(browser, "Edit")
+    fill_in(browser, "userCount", "1")
+    press(browser, "Update")
+    wait_until(lambda: site.get("/stats/requests")["user_count"] == 1)
+    wait_until(lambda: not browser.find_elements("name", "userCount"))
     press(browser, "Edit")
     press(browser, "Custom parameters")
     wait_until(lambda: browser.find_element("name", "strategies").is_displayed())
