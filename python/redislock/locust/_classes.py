@@ -54,7 +54,7 @@ class CheckedUser:
 
     client_options: ClassVar[Mapping[str, Any]] = {}
     _strategy_in_turn: str | None = None
-    """The last result of `take_turns`. Before the first: None during `on_start`, and then an empty text."""
+    """The last result of `take_turns`, or an empty text. None in `on_start` and `on_stop`: any is allowed."""
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:

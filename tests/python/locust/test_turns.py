@@ -6,7 +6,7 @@ from statistics import median
 
 import pytest
 from shared.locust.locust_runs import in_one_and_two_processes, needs_locust
-from shared.locust.locust_site import wait_until
+from shared.locust.locust_site import wait_for_workers, wait_until
 
 pytestmark = needs_locust
 
@@ -47,7 +47,7 @@ def test_table_and_chart_divide_by_the_time_of_the_turns(start, workers):
 
 OTHER_STRATEGIES = """
 Buyer.stocks = classmethod(lambda cls, environment: {"seat": 10**9})
-Buyer.on_start = lambda self: self.client.withdraw_lua("ann", 1)  # before the first turn
+Buyer.on_start = Buyer.on_stop = lambda self: self.client.withdraw_lua("ann", 1)
 
 class Agent(Buyer):
     def work(self):
@@ -68,7 +68,8 @@ def test_request_with_a_fixed_strategy_counts_the_whole_run(run_task, tmp_path, 
         time.sleep(0.01)
     """
     arguments = "-t", "4s", "--csv", tmp_path / "run", *processes
-    run_task(task, *arguments, more=OTHER_STRATEGIES, until={"requests": 10**9})
+    run = run_task(task, *arguments, more=OTHER_STRATEGIES, until={"requests": 10**9})
+    assert re.search("rate of stock_order_lua and stock_order_watch .*whole run", run.log)
     rows = csv.DictReader((tmp_path / "run.redislock.csv").read_text(encoding="utf-8").splitlines())
     seconds = {row["request"]: int(row["ok"]) / float(row["rate"]) for row in rows if row["rate"]}
     whole = pytest.approx(seconds["balance"], rel=0.2)
@@ -156,3 +157,36 @@ def test_table_and_tab_warn_if_calls_are_too_slow_for_turns(start, own_server, s
     assert code == 0, log
     for text in (warning, log):
         assert bool(re.search("latency of withdraw_lua .*--strategies", text)) == (len(strategies) > 1)
+
+
+# In the second run, the set-up lasts until the worker has sent further reports about the first one.
+TWO_RUNS = """
+import time
+import locust.runners
+from locust import constant, task
+from redislock.locust import RedisLockUser, Workload
+
+locust.runners.WORKER_REPORT_INTERVAL = 0.05
+
+class Buyer(RedisLockUser):
+    wait_time = constant(0.01)
+    accounts = classmethod(lambda cls, environment: time.sleep(0.3) or Workload.of(environment).accounts())
+
+    @task
+    def buy(self):
+        work, strategy = Workload.of(self.environment), self.take_turns(["lua", "watch"])
+        self.client.withdraw(work.user, 1, strategy=strategy)
+        if work.amount == 1:
+            self.client.withdraw(work.user, 1, strategy="watch" if strategy == "lua" else "lua")
+"""
+
+
+@pytest.mark.ci
+def test_request_out_of_turn_does_not_affect_the_next_run(start):
+    site = start(workers=1, source=TWO_RUNS)
+    for amount in (1, 2):
+        wait_for_workers(site, 1)
+        site.post("/swarm", user_count=1, spawn_rate=1, withdraw_amount=amount)
+        wait_until(lambda: site.ok("withdraw_lua") or site.ok("withdraw_watch"))
+        site.post("/stop")
+        assert ("whole run" in site.get("/withdrawals/data")["warning"]) == (amount == 1)
