@@ -21,17 +21,21 @@ _STARTS_OF_FORMULAS: Final = ("=", "+", "-", "@")
 
 
 def _file_names(environment: Environment) -> dict[str, str]:
-    """Return the names of our ``page`` and our ``table``, and of Locust's page, as far as they are wanted."""
+    """Return the names of our ``page`` and our ``table``, and of Locust's last files, if they are wanted."""
     if isinstance(environment.runner, WorkerRunner):  # it saves nothing, even with the master's options
         return {}
     options: Any = copy.copy(environment.parsed_options)
     names = {}
     if getattr(options, "html_file", None):
+        if options.headless or options.autostart:  # Locust sets these defaults only when it starts
+            options.num_users, options.spawn_rate = options.num_users or 1, options.spawn_rate or 1
         process_html_filename(options)  # replaces {u}, {r} and {t}
-        names["locust"] = options.html_file
+        names["html"] = options.html_file
         names["page"] = f"{options.html_file.removesuffix('.html')}.redislock.html"
     if prefix := getattr(options, "csv_prefix", None):
         names["table"] = f"{prefix}.redislock.csv"
+    if prefix := getattr(options, "json_file", None):
+        names["json"] = f"{prefix}.json"
     return names
 
 

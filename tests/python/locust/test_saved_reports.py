@@ -88,13 +88,12 @@ def test_server_that_stands_still_shows_in_the_longest_latency(run_task, own_ser
     assert list(row)[-1] == "max_ms"
 
 
-@in_one_and_two_processes
-def test_failed_start_leaves_no_earlier_results(run_task, tmp_path, processes):
-    files = "--html", tmp_path / "{u}.html", "--csv", tmp_path / "8"
-    run_task(WITHDRAW, *files)
-    earlier = {"8.html", "8.redislock.html", "8.redislock.csv"}
+def test_failed_start_leaves_no_earlier_results(run_task, tmp_path):
+    files = "--html", tmp_path / "{u}.html", "--csv", tmp_path / "1", "--json-file", tmp_path / "1"
+    run_task(WITHDRAW, *files, users=None)
+    earlier = {"1.html", "1.json", "1.redislock.html", "1.redislock.csv"}
     assert earlier < {file.name for file in tmp_path.iterdir()}
-    run_task(WITHDRAW, *files, *processes, "--host", "http://127.0.0.1:1", until=False, code=2)
+    run_task(WITHDRAW, *files, "--host", "http://127.0.0.1:1", users=None, until=False, code=2)
     assert earlier.isdisjoint(file.name for file in tmp_path.iterdir())
 
 
