@@ -11,7 +11,7 @@ from locust.runners import WORKER_REPORT_INTERVAL, MasterRunner
 
 from redislock._base.text import brief_duration
 from redislock.load._chart_styles import line_styles
-from redislock.locust._results import CHECK, NOTE, REQUEST_TYPE
+from redislock.locust._results import NOTE
 from redislock.locust._run import Run
 
 _LIVE_SAMPLES: Final = 900  # seconds; the page requests all of them again in each second
@@ -48,7 +48,7 @@ def _trouble(run: Run, delay: float) -> str:
     if run.budgets is None and not run.conclusion:
         notes.append("The users wait for the set-up of the accounts and stocks.")
     if run.longest_wait > _LONG_WAIT:
-        notes.append(f"A call has had no reply for {brief_duration(run.longest_wait)}.")
+        notes.append(f"A call has waited {brief_duration(run.longest_wait)} for a reply or a lock.")
     failures = run.environment.stats.total.num_fail_per_sec
     if any(failures.get(second) for second in range(now - 2 - int(delay), now + 1)):
         notes.append('Calls are failing; see the tab "Failures" in Locust.')
@@ -57,8 +57,7 @@ def _trouble(run: Run, delay: float) -> str:
 
 def live_check(run: Run) -> str:
     """Return what the web UI says about the consistency check. The text is empty if there is none."""
-    row = run.environment.stats.entries.get((CHECK, REQUEST_TYPE))
-    if not run.running and not (row and row.num_requests):  # "Reset" has cleared it with the table
+    if run.is_reset:
         return ""
     return run.conclusion or ("at the end of the run" if run.running and run.budgets else "")
 
