@@ -106,3 +106,11 @@ def test_naive_example_fails_with_one_new_user_per_second(server, user, processe
     options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": False, "code": 1}
     run = run_locust("--strategy", "naive", "-r", "1", *processes, file=file, users=4, **options)
     assert run.check.startswith(check)
+
+
+@pytest.mark.ci
+def test_stop_during_the_ramp_up_ends_the_sale_at_once(server, user):
+    options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": False}
+    run = run_locust("-r", "1", "-t", "2s", "--stop-timeout", "30", file="sale.py", users=40, **options)
+    assert run.check == "passed"
+    assert "Not all users finished" not in run.log
