@@ -43,7 +43,7 @@ def take_picture(url: str) -> None:
             [
                 *("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run"),
                 *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
-                *("--window-size=1210,700", "--virtual-time-budget=3000"),
+                *("--window-size=1210,790", "--virtual-time-budget=3000"),
                 *(f"--user-data-dir={profile}", f"--screenshot={PICTURE}", url),
             ],
             check=True,
