@@ -141,7 +141,7 @@ public:
     }
 
     operation_ptr remove_limits(const py::object& stock, const std::optional<accounts::limit_scan_ptr>& scan,
-                                const py::object& timeout, const py::args& other_stocks) const {
+                                const py::object& timeout, const py::Args<py::object>& other_stocks) const {
         if (scan) return make<scan_of>(timeout, accounts::remove_limits, settings_, *scan);
         auto first = std::make_shared<accounts::limit_scan>();
         const auto add_stock = [&](const account_keys& keys) { first->stocks.emplace(keys.stem, keys); };
