@@ -15,6 +15,9 @@ The other settings are arguments, environment variables or fields of the web UI:
                                         REDISLOCK_PREFIX, else redislock
     --max-retries      MAX_RETRIES      watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES,
                                         else 20
+    --max-contenders   MAX_CONTENDERS   lock, watch: how many users of a process may retry on one account at
+                                        once; default: that of the URL, else no limit, as for separate
+                                        clients. With 8, they behave like the callers of one client
 
 The run ends with a consistency check, and with exit code 1 if money was lost. service.py puts load on a web
 service instead.
@@ -26,10 +29,17 @@ from collections.abc import Mapping
 from locust import constant, events, task
 from locust.env import Environment
 
-from redislock.locust import RedisLockUser, Workload, add_arguments, add_strategies_argument
+from redislock.locust import (
+    RedisLockUser,
+    Workload,
+    add_arguments,
+    add_contenders_argument,
+    add_strategies_argument,
+)
 
 events.init_command_line_parser.add_listener(add_arguments)
 events.init_command_line_parser.add_listener(add_strategies_argument)
+events.init_command_line_parser.add_listener(add_contenders_argument)
 
 # Even if the URL has a change stream: this test could fill it, which would stop real payments.
 WITHOUT_STREAM = {"change_stream": False}

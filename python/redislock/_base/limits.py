@@ -11,6 +11,9 @@ MAX_BALANCE: Final = 2**53 - 1
 MAX_RETRIES: Final = 1_000_000
 """The largest value of `max_retries`."""
 
+MAX_CONTENDERS: Final = 1_000_000
+"""The largest value of `max_contenders`. It lifts the limit."""
+
 MAX_HISTORY: Final = 1_000_000
 """The largest value of `history_limit` on Redis."""
 

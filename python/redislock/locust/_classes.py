@@ -8,6 +8,8 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol
 import gevent
 from locust.env import Environment
 
+from redislock import Client
+from redislock._base.limits import MAX_CONTENDERS
 from redislock._base.signatures import signature_of
 from redislock._base.text import enum_value, to_name
 from redislock.locust._budgets import KINDS, Budget, Kind
@@ -122,6 +124,16 @@ def different_locations(environment: Environment) -> str:
     if len(users) <= 1:
         return ""
     return ", but ".join(f"{name} uses {location}" for location, name in users.items())
+
+
+def describe_contenders(environment: Environment) -> str:
+    """Return the `max_contenders` of the user classes, or an empty text if they have no Redis client."""
+    limits = set()
+    for user_class in checked_classes(environment):
+        with user_class._connect(environment) as client:
+            if isinstance(client, Client):
+                limits.add(client._options.max_contenders)
+    return ", ".join("no limit" if limit == MAX_CONTENDERS else str(limit) for limit in sorted(limits))
 
 
 def load_budgets(user_class: type[CheckedUser], environment: Environment) -> dict[Budget, int | None]:

@@ -97,6 +97,7 @@ def _facts(run: Run) -> list[tuple[str, str]]:
         ("Users (peak)", f"{run.most_users:,}"),
         ("Duration", duration),
         ("Server", ", ".join(run.servers)),
+        *([("max_contenders", run.max_contenders)] if run.max_contenders else []),
     ]
 
 

@@ -86,6 +86,7 @@ def _write(name: str, text: str) -> None:
 def _as_csv(run: Run) -> str:
     """Return one line for each row of the table. Without rows, one line has the check and the warning."""
     notes = {"consistency_check": _as_text(run.final_conclusion), "warning": _as_text(run.results.warning())}
+    notes["max_contenders"] = run.max_contenders
     text, columns = io.StringIO(), [*_COLUMNS, *notes, "max_ms"]
     writer = csv.DictWriter(text, columns, lineterminator="\n", quoting=csv.QUOTE_STRINGS)
     writer.writeheader()

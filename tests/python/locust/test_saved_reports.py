@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 from shared.examples.doc_snippets import last_snippet
-from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust
+from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust, run_locust
 from shared.processes import fork_server
 from shared.processes.browser import open_browser
 
@@ -95,6 +95,34 @@ def test_failed_start_leaves_no_earlier_results(run_task, tmp_path):
     assert earlier < {file.name for file in tmp_path.iterdir()}
     run_task(WITHDRAW, *files, "--host", "http://127.0.0.1:1", users=None, until=False, code=2)
     assert earlier.isdisjoint(file.name for file in tmp_path.iterdir())
+
+
+PRINT_CONTENDERS = """
+from redislock.locust import RedisLockUser
+
+RedisLockUser.on_stop = lambda self: print(f"limit {self.client._target._options.max_contenders}", flush=True)
+"""
+
+
+@pytest.mark.parametrize(
+    ("file", "arguments", "query", "limit", "shown"),
+    [
+        ("locustfile.py", (), "", 1_000_000, "no limit"),
+        ("locustfile.py", (), "?max_contenders=5", 5, "5"),
+        ("locustfile.py", ("--max-contenders", "3", "--processes", "2"), "?max_contenders=5", 3, "3"),
+        ("carts.py", (), "", 8, "8"),
+    ],
+)
+def test_only_the_comparison_lifts_max_contenders(
+    server, user, tmp_path, file, arguments, query, limit, shown
+):
+    files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
+    variables = {"REDISLOCK_URL": server.url + query, "REDISLOCK_PREFIX": user}
+    run = run_locust(*files, *arguments, file=file, source=PRINT_CONTENDERS, **variables)
+    assert set(re.findall(r"limit (\d+)", run.output)) == {str(limit)}
+    assert f"\nmax_contenders: {shown}\n" in run.log
+    assert read_csv(tmp_path / "report.redislock.csv")[0]["max_contenders"] == shown
+    assert dict(read_page(tmp_path / "report.redislock.html")["facts"])["max_contenders"] == shown
 
 
 def test_without_a_run_the_page_says_so(start, tmp_path):

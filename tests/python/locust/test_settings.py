@@ -44,6 +44,7 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         ("STRATEGIES", "lua,sql"),
         ("STRATEGIES", "lua,lua"),
         ("AMOUNT_JITTER", "±1"),
+        ("MAX_CONTENDERS", "0"),
         ("MAX_RETRIES", "often"),
         ("MAX_RETRIES", "0" * 20 + "2000000"),
         ("REDIS_CONN", "redis://localhost:port"),

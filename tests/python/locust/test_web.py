@@ -384,6 +384,7 @@ def test_edit_must_keep_the_strategies(start, browser):
     wait_until(lambda: re.search("--strategies .*lua,watch .*Stop", text_of(browser, "#root")))
     assert site.get("/stats/requests")["user_count"] == 1
     assert not site.post("/swarm", user_count=2, spawn_rate=2, strategies="watch,lua")["success"]
+    assert "--max-contenders" in site.post("/swarm", user_count=2, spawn_rate=2, max_contenders=8)["message"]
     assert site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua, watch")["success"]
     site.post("/stop")
     assert not site.ok("withdraw_lock")
