@@ -3,10 +3,11 @@
 import csv
 import json
 import re
+from datetime import UTC, datetime
 
 import pytest
 from shared.examples.doc_snippets import last_snippet
-from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust
+from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust, run_locust
 from shared.processes import fork_server
 from shared.processes.browser import open_browser
 
@@ -73,6 +74,57 @@ def test_files_are_saved_after_a_signal(run_task, tmp_path, number, processes):
     assert read_page(tmp_path / "report.redislock.html")["consistency"] == run.check
 
 
+def test_server_that_stands_still_shows_in_the_longest_latency(run_task, own_server, tmp_path):
+    task = f"""
+        if next(numbers) == 100:
+            os.kill({own_server.pid}, signal.SIGSTOP)
+            gevent.get_hub().loop.update_now()
+            gevent.spawn_later(0.7, os.kill, {own_server.pid}, signal.SIGCONT)
+        {WITHDRAW}
+    """
+    run = run_task(task, "--csv", tmp_path / "report", users=2, until={"requests": 2000})
+    printed, (row,) = run.table()["withdraw_lua"], read_csv(tmp_path / "report.redislock.csv")
+    assert printed["p99"] < 600 < printed["max"] == pytest.approx(float(row["max_ms"]), rel=0.01)
+    assert list(row)[-1] == "max_ms"
+
+
+def test_failed_start_leaves_no_earlier_results(run_task, tmp_path):
+    files = "--html", tmp_path / "{u}.html", "--csv", tmp_path / "1", "--json-file", tmp_path / "1"
+    run_task(WITHDRAW, *files, users=None)
+    earlier = {"1.html", "1.json", "1.redislock.html", "1.redislock.csv"}
+    assert earlier < {file.name for file in tmp_path.iterdir()}
+    run_task(WITHDRAW, *files, "--host", "http://127.0.0.1:1", users=None, until=False, code=2)
+    assert earlier.isdisjoint(file.name for file in tmp_path.iterdir())
+
+
+PRINT_CONTENDERS = """
+from redislock.locust import RedisLockUser
+
+RedisLockUser.on_stop = lambda self: print(f"limit {self.client._target._options.max_contenders}", flush=True)
+"""
+
+
+@pytest.mark.parametrize(
+    ("file", "arguments", "query", "limit", "shown"),
+    [
+        ("locustfile.py", (), "", 1_000_000, "no limit"),
+        ("locustfile.py", (), "?max_contenders=5", 5, "5"),
+        ("locustfile.py", ("--max-contenders", "3", "--processes", "2"), "?max_contenders=5", 3, "3"),
+        ("carts.py", (), "", 8, "8"),
+    ],
+)
+def test_only_the_comparison_lifts_max_contenders(
+    server, user, tmp_path, file, arguments, query, limit, shown
+):
+    files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
+    variables = {"REDISLOCK_URL": server.url + query, "REDISLOCK_PREFIX": user}
+    run = run_locust(*files, *arguments, file=file, source=PRINT_CONTENDERS, **variables)
+    assert set(re.findall(r"limit (\d+)", run.output)) == {str(limit)}
+    assert f"\nmax_contenders: {shown}\n" in run.log
+    assert read_csv(tmp_path / "report.redislock.csv")[0]["max_contenders"] == shown
+    assert dict(read_page(tmp_path / "report.redislock.html")["facts"])["max_contenders"] == shown
+
+
 def test_without_a_run_the_page_says_so(start, tmp_path):
     assert start("--html", tmp_path / "report.html").stop()[0] == 0
     assert read_page(tmp_path / "report.redislock.html")["consistency"] == "none, because no run has started"
@@ -123,9 +175,10 @@ CART = f"""
 """
 
 
-def test_page_needs_no_server_and_names_stay_text(run_task, tmp_path):
+def test_page_needs_no_server_and_names_stay_text(run_task, server, tmp_path):
     files = "--html", tmp_path / "report.html", "--csv", tmp_path / "report"
-    run = run_task(CART, *files, "-t", "6s", users=1, until=False)
+    more = f"@events.init.add_listener\ndef rename(environment, **_): environment.locustfile = {MARKUP!r}"
+    run = run_task(CART, *files, "-t", "6s", more=more, users=1, until=False)
     requests = [row["request"] for row in read_csv(tmp_path / "report.redislock.csv")]
     assert {"'=1+1", "'+1", "'-1", "' @SUM(1)", r'a,"b"\n=1', MARKUP} < {*requests}
     with open_browser(tmp_path / "profile") as browser:
@@ -144,6 +197,24 @@ def test_page_needs_no_server_and_names_stay_text(run_task, tmp_path):
             assert len({*values(f"{chart} polyline", "getComputedStyle(each).stroke")}) == len(requests)
         markers = values("td path", "each.getAttribute('d') + each.hasAttribute('stroke')")
         assert len({*markers}) == len(requests)
+
+        date, users, duration, url, *_ = values("dd", "each.textContent")
+        age = datetime.now(UTC) - datetime.strptime(date.replace("UTC", "+0000"), "%Y-%m-%d %H:%M:%S %z")
+        assert 0 < age.total_seconds() < 600
+        assert (users, url) == ("1", f"{server.url}/0")
+        assert float(duration.removesuffix(" s")) == pytest.approx(6, abs=2)
+        assert values("h1, a", "each.textContent") == [MARKUP]
+        assert browser.title.startswith(f"{MARKUP} · {date}")
+
+        phone = {"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+        browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", phone)
+        (header,) = values("thead tr", "[...each.cells].map(cell => cell.textContent)")
+        rates = f"td:nth-child({header.index('rate') + 1})"
+        values(rates, "each.scrollIntoView({inline: 'end'})")
+        name, rate = (values(cells, "each.getBoundingClientRect()")[0] for cells in ("td", rates))
+        assert 0 <= name["left"] < name["right"] <= rate["left"] < rate["right"] <= 390
+        assert values(".results", "each.scrollLeft > 0") == [True]
+        assert values("html", "each.scrollWidth <= 390") == [True]
 
 
 @pytest.mark.parametrize(
@@ -189,4 +260,5 @@ print(json.dumps([error, [dataclasses.asdict(row) for row in results(environment
     assert "RedisLockUser" in error
     counts = row.pop("counts")
     assert (counts["ok"], counts["conflict"], counts["error"]) == (95, 5, 0)
+    assert row.pop("max_ms") == 70
     assert row == {"request": "withdraw_watch", "gave_up": 0.05, "rate": 9.5, "mean_ms": 2.5, "p99_ms": 2.5}

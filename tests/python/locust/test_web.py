@@ -1,15 +1,17 @@
 """Locust's web UI in a browser, with the tab "Withdrawals", for one or several processes."""
 
+import contextlib
 import json
+import os
 import re
 import signal
 import urllib.error
 import urllib.request
-from itertools import pairwise
+from itertools import batched, pairwise
 
 import pytest
 from shared.examples.web_application import serve
-from shared.locust.locust_runs import LOCUSTFILES, ONLY_LUA, needs_locust
+from shared.locust.locust_runs import LOCUSTFILES, ONLY_LUA, balance_of, needs_locust
 from shared.locust.locust_site import START, TIMEOUT, wait_for_workers, wait_until
 from shared.processes.browser import open_browser
 
@@ -17,11 +19,29 @@ import redislock
 
 pytestmark = needs_locust
 
+BACKSPACE = "\ue003"  # in the protocol WebDriver
+
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory):
     with open_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver
+
+
+def press(browser, label):
+    path = f"//button[.='{label}'][not(@disabled)]"
+    button = wait_until(lambda: browser.find_elements("xpath", path))[0]
+    browser.execute_script("arguments[0].click()", button)
+
+
+def fill_in(browser, name, text):
+    field = wait_until(lambda: browser.find_elements("name", name))[0]
+    browser.execute_script("arguments[0].focus(); arguments[0].select()", field)
+    field.send_keys(text or BACKSPACE)
+
+
+def text_of(browser, selector):
+    return browser.execute_script("return document.querySelector(arguments[0])?.textContent ?? ''", selector)
 
 
 def cell(browser, name, column):
@@ -105,21 +125,70 @@ def test_tab_and_charts_in_a_browser(start, browser, server, user, arguments, ex
     assert "Traceback" not in log
 
 
+def facts(browser):
+    script = "return [...document.querySelectorAll('dt, dd')].map(each => each.textContent)"
+    return dict(batched(browser.execute_script(script), 2, strict=True))
+
+
+@pytest.mark.ci
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("workers", [0, 1])
+def test_live_page_says_what_it_shows(start, browser, own_server, user, workers):
+    def wait_for(selector, text):
+        wait_until(lambda: text in text_of(browser, selector))
+
+    site = start(*ONLY_LUA, workers=workers, host=f"{own_server.url}?timeout=7")
+    browser.get(f"{site.url}/withdrawals")
+    wait_for("#state", "not started")
+    assert (text_of(browser, "h1"), facts(browser)) == ("locustfile.py", {})
+    site.post("/swarm", user_count=2, spawn_rate=2)
+    wait_until(lambda: count_in_table(browser, "withdraw_lua") and facts(browser)["Users (peak)"] == "2")
+    assert text_of(browser, "#state") == "State: running."
+    assert facts(browser)["Server"].startswith(own_server.url)
+    wait_until(lambda: not text_of(browser, "#trouble"))
+    os.kill(own_server.pid, signal.SIGSTOP)
+    wait_for("#trouble", "for a reply")
+    wait_for("#trouble", "failing")
+    os.kill(own_server.pid, signal.SIGCONT)
+    wait_until(lambda: not text_of(browser, "#trouble"))
+    with redislock.Client(own_server.url) as client:
+        client.deposit(user, 1_000_000)
+    site.post("/stop")
+    wait_for("#state", "ended")
+    assert text_of(browser, "#consistency").startswith("Consistency check: lost ")
+    first_title = browser.title
+
+    browser.find_element("link text", "Back to Locust").click()
+    wait_until(lambda: cell(browser, "Consistency check", 2).startswith("FAILED: lost "))
+    assert int(cell(browser, "withdraw_lua", 7)) > 6000  # the longest latency
+    page = cell(browser, "Charts", 2)
+    press(browser, "Reset")
+    wait_until(lambda: not cell(browser, "Consistency check", 2))
+    browser.get(page)
+    wait_for("#state", "ended")
+    assert text_of(browser, "#consistency") == text_of(browser, "tbody") == ""
+
+    wait_for_workers(site, workers)
+    site.post("/swarm", user_count=1, spawn_rate=1)
+    wait_until(lambda: count_in_table(browser, "withdraw_lua"))
+    assert site.stop()[0] == 1
+    wait_for("#trouble", "No reply from Locust")
+    assert text_of(browser, "#state") == "State: ended."
+    assert text_of(browser, "#consistency") == "Consistency check: passed"
+    assert facts(browser)["Users (peak)"] == "1"
+    assert browser.title != first_title
+
+
 @pytest.mark.ci
 def test_start_works_after_stop_with_workers(start, browser):
-    def press(label):
-        path = f"//button[.='{label}'][not(@disabled)]"
-        button = wait_until(lambda: browser.find_elements("xpath", path))[0]
-        browser.execute_script("arguments[0].click()", button)
-
     site = start(*ONLY_LUA, "--stop-timeout", "600", workers=2)
     browser.get(site.url)
     for runs in (1, 2):
-        press("Start")
+        press(browser, "Start")
         wait_until(lambda: site.get("/withdrawals/data")["running"] and site.ok("withdraw_lua"))
-        press("Stop")
+        press(browser, "Stop")
         wait_until(lambda runs=runs: site.log.read_text().count("consistency check: passed\n") == runs)
-        press("New")
+        press(browser, "New")
 
 
 @pytest.mark.ci
@@ -164,7 +233,7 @@ class Buyer(RedisLockUser):
     ("workers", "lost"),
     [(0, 0), pytest.param(0, 5, marks=pytest.mark.ci), pytest.param(2, 0, marks=pytest.mark.ci)],
 )
-def test_button_resets_the_table_but_not_the_consistency_check(start, server, user, workers, lost):
+def test_button_resets_the_page_but_the_check_covers_the_whole_run(start, server, user, workers, lost):
     site = start(workers=workers, source=TEN_CALLS)
     with redislock.Client(server.url) as client:
         site.post("/swarm", user_count=4, spawn_rate=4)
@@ -177,12 +246,14 @@ def test_button_resets_the_table_but_not_the_consistency_check(start, server, us
         wait_until(lambda: site.ok("withdraw_lua") >= 20)
     site.post("/stop")
     assert site.ok("withdraw_lua") == 20
+    assert site.get("/withdrawals/data")["consistency"].startswith("lost " if lost else "passed")
     site.press_reset()
     report = site.get("/withdrawals/data")
     assert not report["table"]
     assert not report["samples"]
-    assert report["consistency"].startswith("lost " if lost else "passed")
+    assert (report["consistency"], report["passed"], report["failed"]) == ("", False, False)
     code, log = site.stop()
+    assert f"consistency check: {'lost ' if lost else 'passed'}" in log
     assert code == bool(lost), log
     assert "Traceback" not in log
 
@@ -224,6 +295,137 @@ def test_every_start_counts_from_zero(start, server, user, workers):
     code, log = site.stop()
     assert code == 0, log
     assert log.count("consistency check: passed") == 2
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("processes", "declares_host"), [(0, False), (2, False), (2, True)])
+def test_empty_host_means_the_same_in_each_run(
+    start, browser, server, own_server, user, processes, declares_host
+):
+    default = f"{server.url}?prefix={user}"
+    source = TEN_CALLS + (f"Buyer.host = {default!r}\n" if declares_host else "")
+    variable = "redis://127.0.0.1:1" if declares_host else default
+    arguments = ("--processes", str(processes)) if processes else ()
+    site = start(*arguments, host=None, source=source, REDISLOCK_URL=variable)
+    wait_for_workers(site, processes)
+    browser.get(f"{site.url}/?tab=withdrawals")
+    for runs, (host, users) in enumerate([(own_server.url, 2), ("", 4)], 1):
+        fill_in(browser, "host", host)
+        fill_in(browser, "userCount", str(users))
+        fill_in(browser, "spawnRate", str(users))
+        press(browser, "Start")
+        wait_until(lambda users=users: site.ok("withdraw_lua") == 10 * users)
+        wait_until(lambda host=host: cell(browser, "Server", 2).startswith(host or server.url))
+        press(browser, "Stop")
+        wait_until(lambda runs=runs: site.log.read_text().count("consistency check: passed\n") == runs)
+        press(browser, "New")
+    assert balance_of(own_server, user) == START - 2 * 30
+    assert balance_of(server, user, prefix=user) == START - 4 * 30
+
+
+def wait_for_status(browser, status):
+    """Wait until Locust's own page shows this state."""
+    wait_until(lambda: status in text_of(browser, "header").upper())
+
+
+@pytest.mark.ci
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("workers", [0, 1])
+def test_page_of_locust_follows_a_slow_set_up(start, browser, own_server, user, workers):
+    @contextlib.contextmanager
+    def start_with_silent_server(timeout):
+        fill_in(browser, "host", f"{own_server.url}?timeout={timeout}")
+        os.kill(own_server.pid, signal.SIGSTOP)
+        try:
+            press(browser, "Start")
+            wait_for_status(browser, "SPAWNING")  # the page has requested the state
+            yield
+        finally:
+            os.kill(own_server.pid, signal.SIGCONT)
+
+    site = start(workers=workers, host=own_server.url, source=TEN_CALLS)
+    browser.get(f"{site.url}/?tab=withdrawals")
+    with start_with_silent_server(60):
+        press(browser, "Stop")
+        wait_until(lambda: "no user started" in cell(browser, "Consistency check", 2))
+    press(browser, "New")
+    with start_with_silent_server(60):
+        assert site.get("/withdrawals/data")["running"]
+    wait_until(lambda: count_in_table(browser, "withdraw_lua") == 10)
+    press(browser, "Stop")
+    wait_until(lambda: cell(browser, "Consistency check", 2) == "passed")
+    press(browser, "New")
+    with start_with_silent_server(5):
+        wait_until(lambda: "could not create the account" in cell(browser, "Consistency check", 2))
+        wait_for_status(browser, "STOPPED")
+    code, log = site.stop()
+    assert code == 1, log
+    assert "Traceback" not in log
+
+
+@pytest.mark.ci
+def test_edit_must_keep_the_strategies(start, browser):
+    site = start("WithdrawingUser")
+    site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua,watch")
+    wait_until(lambda: site.ok("withdraw_lua"))
+    browser.get(site.url)  # the page does not know the form of this run
+    press(browser, "Edit")
+    fill_in(browser, "userCount", "1")
+    press(browser, "Update")
+    wait_until(lambda: site.get("/stats/requests")["user_count"] == 1)
+    wait_until(lambda: not browser.find_elements("name", "userCount"))
+    press(browser, "Edit")
+    press(browser, "Custom parameters")
+    wait_until(lambda: browser.find_element("name", "strategies").is_displayed())
+    fill_in(browser, "strategies", "lock")
+    fill_in(browser, "userCount", "3")
+    press(browser, "Update")
+    press(browser, "Logs")
+    wait_until(lambda: re.search("--strategies .*lua,watch .*Stop", text_of(browser, "#root")))
+    assert site.get("/stats/requests")["user_count"] == 1
+    assert not site.post("/swarm", user_count=2, spawn_rate=2, strategies="watch,lua")["success"]
+    assert "--max-contenders" in site.post("/swarm", user_count=2, spawn_rate=2, max_contenders=8)["message"]
+    assert site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua, watch")["success"]
+    site.post("/stop")
+    assert not site.ok("withdraw_lock")
+    assert site.post("/swarm", user_count=1, spawn_rate=1, strategies="lock")["success"]
+    wait_until(lambda: site.ok("withdraw_lock"))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("processes", [0, 2])
+@pytest.mark.parametrize(
+    ("file", "line", "failure"),
+    [
+        ("sale.py", "sale-seat: 10 sold, 4 refused\n", "sale-seat: sold "),
+        ("bank.py", f"bank-ann: expected {1000 + 14 * 70}, found {1000 + 14 * 70}\n", "lost "),
+    ],
+    ids=["sale", "bank"],
+)
+def test_each_run_of_an_example_counts_anew(start, browser, user, processes, file, line, failure):
+    source = (LOCUSTFILES / file).read_text(encoding="utf-8") + "import functools\n"
+    source += "print = functools.partial(print, flush=True)\n"
+    arguments = ("--processes", str(processes)) if processes else ()
+    site = start("--key-prefix", user, *arguments, source=source)
+    for runs, (strategy, users) in enumerate([("naive", 40), ("lua", 14)], 1):
+        wait_for_workers(site, processes)
+        site.post("/swarm", user_count=users, spawn_rate=users, strategy=strategy)
+        wait_until(lambda runs=runs: site.log.read_text().count("consistency check: ") == runs)
+    first, second = re.findall("consistency check: (.*)", site.log.read_text())
+    assert (first.startswith(failure), second) == (True, "passed")
+    assert line in site.log.read_text()
+    browser.get(f"{site.url}/?tab=withdrawals")
+    wait_until(lambda: cell(browser, "Consistency check", 2) == "passed")
+    assert site.stop()[0] == 1
+
+
+@pytest.mark.ci
+def test_empty_host_is_refused_if_the_default_is_invalid(start):
+    site = start(*ONLY_LUA, REDIS_URL="redis://127.0.0.1:1")
+    site.post("/swarm", user_count=1, spawn_rate=1)
+    wait_until(lambda: site.ok("withdraw_lua"))
+    site.post("/stop")
+    assert "REDISLOCK_URL" in site.post("/swarm", user_count=1, spawn_rate=1, host="")["message"]
 
 
 @pytest.mark.ci
