@@ -1,0 +1,120 @@
+"""The warnings of a search: the reasons why it may have missed a mistake. This module makes no runs."""
+
+import dataclasses
+import warnings
+from collections.abc import Iterable
+from typing import Final
+
+import redislock
+from redislock._base.text import printable
+from redislock.testing._race.model import Outcome, Run
+from redislock.testing._race.verdict import SerialRuns
+
+__tracebackhide__ = True  # pytest shows the report without these frames
+
+_LEFT_PLAN: Final = "a run could not follow its order, because the callers' commands vary"
+_NOT_COMPARED: Final = (
+    "the binary values of {} differ between equal runs, so they were not compared. check= ends this warning"
+)
+_NUMBERS_NOT_COMPARED: Final = (
+    "the numbers in {} differ between equal runs, so they were not compared, and a lost update can pass. "
+    "Use constants in setup and load objects inside the callers, or pass check="
+)
+_RESULTS_NOT_COMPARED: Final = (
+    "the results contain objects without a __repr__ ({}). All objects of such a class count as equal, so a "
+    "lost update can pass, and correct code can fail. Return a value that shows the outcome, such as a "
+    "response's status and its parsed JSON, or pass check="
+)
+_NOT_MIXED: Final = (
+    "no run has mixed the requests of the callers, so a lost update can pass. Likely causes: a blocked event "
+    "loop, a shared connection, or a mutex"
+)
+_NOT_REPEATED: Final = (
+    "the requests of {} occur in one serial run, but not in an equal one, so a lost update can pass. Reset "
+    "objects and caches in setup, or load objects inside the callers"
+)
+_NEW_RESULTS: Final = (
+    'no serial order gives these results: {}. A refusal such as "busy" is harmless; any other result may be '
+    "wrong. check= ends this warning"
+)
+_UNEXPECTED_WRITERS: Final = (
+    'the callers {} have each written in one run (order="{}"), which happens in no serial order. They return '
+    'None, which can hide a lost update. Return a different value for each outcome, such as "ok" and '
+    '"sold out". If all callers may write, for example to acquire a lock or to fill a cache, pass check='
+)
+_REFUSALS: Final = (
+    redislock.ConcurrencyError,
+    redislock.IdempotencyMismatchError,
+    redislock.LockBusyError,
+    redislock.ReservationError,
+    redislock.StatusError,
+    redislock.TimeoutError,  # of `once` and of rate limits
+)
+
+
+@dataclasses.dataclass
+class Doubts:
+    """Collects what may be wrong with the runs that have passed."""
+
+    is_unmixed: bool = False
+    left_plan: bool = False
+    _new_results: dict[str, str] = dataclasses.field(default_factory=dict)
+    """Values and exceptions that no serial order gives, each with the order that repeats it."""
+    _about_writers: str = ""
+    """The warning about the first run with unexpected writers."""
+
+    def note_results(self, run: Run, serial: SerialRuns) -> None:
+        """Look at the results of a run without a fault."""
+        for name in sorted(serial.new_results(run)):
+            if not _is_refusal(run.outcomes[name]):
+                self._new_results.setdefault(f"{name} {_summarize(run.outcomes[name])}", run.order)
+        if not self._about_writers and (writers := serial.unexpected_writers(run)):
+            self._about_writers = _UNEXPECTED_WRITERS.format(" and ".join(sorted(writers)), run.order)
+
+    def texts(self, serial: SerialRuns, *, has_check: bool) -> list[str]:
+        """Return all warnings, including those about the serial runs."""
+        texts = [_NOT_MIXED] * self.is_unmixed + [_LEFT_PLAN] * self.left_plan
+        if callers := serial.sometimes_silent():
+            texts.append(_NOT_REPEATED.format(" and ".join(sorted(callers))))
+        if not has_check and (names := serial.masked_numbers()):
+            texts.append(_NUMBERS_NOT_COMPARED.format(", ".join(sorted(names))))
+        if not has_check and (keys := serial.masked_binary_keys()):
+            texts.append(_NOT_COMPARED.format(", ".join(sorted(keys))))
+        if not has_check and (classes := serial.classes_without_repr()):
+            texts.append(_RESULTS_NOT_COMPARED.format(", ".join(sorted(classes))))
+        if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
+            texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
+        return [*texts, *filter(None, [self._about_writers])]
+
+
+def warn(texts: Iterable[str], failure: Exception | None = None) -> None:
+    """If a filter turns warnings into errors, add them as notes to the failure, or to the first of them."""
+    first = failure
+    for text in texts:
+        try:
+            warnings.warn(f"race: {printable(text)}", RuntimeWarning, stacklevel=4)
+        except RuntimeWarning as error:
+            if first is None:
+                first = error
+            else:
+                first.add_note(f"\nRuntimeWarning: {error}")
+    if first is not None and failure is None:
+        raise first
+
+
+def _summarize(outcome: Outcome) -> str:
+    """Of an exception, keep only the first line. The others can contain process ids, which vary."""
+    if not outcome.raised:
+        return f"returns {outcome}"
+    first_line, has_more, _ = str(outcome).partition("\\n")
+    return first_line + "..." * bool(has_more)
+
+
+def _is_refusal(outcome: Outcome) -> bool:
+    """Return whether a caller has returned or raised one of redislock's refusals."""
+    value = outcome.value
+    if isinstance(value, BaseException):
+        return isinstance(value, _REFUSALS)
+    if isinstance(value, redislock.Status):
+        return value != redislock.Status.ok
+    return type(value).__module__.partition(".")[0] == "redislock" and not value
