@@ -4,14 +4,31 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from redislock._servers.resp import to_text
 from redislock.testing._race.model import Entry
 
+LOCK_TOKEN: Final = re.compile(rb"[^:]+:\d+:[0-9a-f]{16}:[^/]*/[0-9a-f]{32}")  # see src/locks/identity.cpp
+# See `side_key` in src/types/keys.hpp. With a prefix, brackets enclose the side keys that `once` uses.
+_SIDE_KEY: Final = re.compile(r"(?:\}:redislock|:redislock:t):(?P<role>[a-z]+)\]?\Z")
 _KEY_OF_STORED_RESULT: Final = re.compile(r":(?:once|delivery):")
 
 
 def parse_fields(text: str) -> dict[str, str]:
     """Return the fields of a stored result or of a reply, such as ``status=ok balances=9``."""
     return {name: value for name, _, value in (field.partition("=") for field in text.split(" "))}
+
+
+def role_of(key: str) -> str:
+    """Return what an additional key of a lock or an entity is for, such as "queue". Empty for other keys."""
+    return found["role"] if (found := _SIDE_KEY.search(key)) else ""
+
+
+def is_shared_lock(key: bytes, members: Iterable[bytes]) -> bool:
+    """Return whether a sorted set is a semaphore or a read-write lock, given some of its members.
+
+    The queue of a lock and the lease of `once` contain the same tokens, but they are additional keys.
+    """
+    return not role_of(to_text(key)) and any(map(LOCK_TOKEN.match, members))
 
 
 def has_reservation(data: Iterable[Entry]) -> bool:
@@ -21,7 +38,8 @@ def has_reservation(data: Iterable[Entry]) -> bool:
 
 def without_traces_of_repetitions(data: Iterable[Entry]) -> list[Entry]:
     """Return the data without the bookkeeping that changes when a call is repeated."""
-    return [_without_reservation_token(entry) for entry in data]
+    # Each write of an entity adds a token to its list of recent writes.
+    return [_without_reservation_token(entry) for entry in data if role_of(entry.key) != "writes"]
 
 
 def _without_reservation_token(entry: Entry) -> Entry:
