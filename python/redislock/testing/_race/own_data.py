@@ -11,6 +11,7 @@ LOCK_TOKEN: Final = re.compile(rb"[^:]+:\d+:[0-9a-f]{16}:[^/]*/[0-9a-f]{32}")  #
 # See `side_key` in src/types/keys.hpp. With a prefix, brackets enclose the side keys that `once` uses.
 _SIDE_KEY: Final = re.compile(r"(?:\}:redislock|:redislock:t):(?P<role>[a-z]+)\]?\Z")
 _KEY_OF_STORED_RESULT: Final = re.compile(r":(?:once|delivery):")
+_HISTORY: Final = re.compile(r"\[-?\d+ -?\d+ \d{13} ")  # the change, balance and time of its first entry
 
 
 def parse_fields(text: str) -> dict[str, str]:
@@ -29,6 +30,12 @@ def is_shared_lock(key: bytes, members: Iterable[bytes]) -> bool:
     The queue of a lock and the lease of `once` contain the same tokens, but they are additional keys.
     """
     return not role_of(to_text(key)) and any(map(LOCK_TOKEN.match, members))
+
+
+def is_history_or_stored_result(entry: Entry) -> bool:
+    """Return whether an entry only records what has happened to a budget."""
+    is_history = entry.key.endswith(":history") and _HISTORY.match(entry.value)
+    return bool(is_history or _stored_result(entry))
 
 
 def has_reservation(data: Iterable[Entry]) -> bool:
