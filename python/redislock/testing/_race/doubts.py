@@ -8,6 +8,7 @@ from typing import Final
 import redislock
 from redislock._base.text import printable
 from redislock.testing._race.model import Outcome, Run
+from redislock.testing._race.report import shorten
 from redislock.testing._race.verdict import SerialRuns
 
 __tracebackhide__ = True  # pytest shows the report without these frames
@@ -42,6 +43,11 @@ _UNEXPECTED_WRITERS: Final = (
     'None, which can hide a lost update. Return a different value for each outcome, such as "ok" and '
     '"sold out". If all callers may write, for example to acquire a lock or to fill a cache, pass check='
 )
+_HALF_DONE: Final = (
+    'keys with an expiry can keep a part of a change: {} (order="{}"). This is harmless for a cache or a '
+    "rate limit. Otherwise, use one script or transaction. check= ends this warning"
+)
+_MAX_DATA: Final = 200  # characters
 _REFUSALS: Final = (
     redislock.ConcurrencyError,
     redislock.IdempotencyMismatchError,
@@ -58,6 +64,8 @@ class Doubts:
 
     is_unmixed: bool = False
     left_plan: bool = False
+    about_fault: str = ""
+    """The warning about the first run with a fault that may be wrong."""
     _new_results: dict[str, str] = dataclasses.field(default_factory=dict)
     """Values and exceptions that no serial order gives, each with the order that repeats it."""
     _about_writers: str = ""
@@ -70,6 +78,14 @@ class Doubts:
                 self._new_results.setdefault(f"{name} {_summarize(run.outcomes[name])}", run.order)
         if not self._about_writers and (writers := serial.unexpected_writers(run)):
             self._about_writers = _UNEXPECTED_WRITERS.format(" and ".join(sorted(writers)), run.order)
+
+    def note_half_done(self, run: Run, serial: SerialRuns) -> None:
+        """Take a run that has passed only because its lasting keys were not compared."""
+        unchanged = {text for text, _ in serial.masked_data(serial.by_order[""][-1])}
+        changed = [entry for text, entry in serial.masked_data(run) if text not in unchanged]
+        shown = ", ".join(str(entry) for entry in changed if serial.is_lasting(entry.key))
+        shown = shorten(shown, _MAX_DATA) or "they are unchanged or deleted"
+        self.about_fault = _HALF_DONE.format(shown, run.order)
 
     def texts(self, serial: SerialRuns, *, has_check: bool) -> list[str]:
         """Return all warnings, including those about the serial runs."""
@@ -84,7 +100,7 @@ class Doubts:
             texts.append(_RESULTS_NOT_COMPARED.format(", ".join(sorted(classes))))
         if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
             texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
-        return [*texts, *filter(None, [self._about_writers])]
+        return [*texts, *filter(None, [self._about_writers, self.about_fault])]
 
 
 def warn(texts: Iterable[str], failure: Exception | None = None) -> None:
