@@ -7,6 +7,7 @@ from typing import Final
 
 import redislock
 from redislock._base.text import printable
+from redislock._servers.resp import to_text
 from redislock.testing._race.model import Outcome, Run
 from redislock.testing._race.report import shorten
 from redislock.testing._race.verdict import SerialRuns
@@ -47,6 +48,11 @@ _HALF_DONE: Final = (
     'keys with an expiry can keep a part of a change: {} (order="{}"). This is harmless for a cache or a '
     "rate limit. Otherwise, use one script or transaction. check= ends this warning"
 )
+_EARLY_ANSWER: Final = (
+    "a repetition returns too early: if it comes before {locks} has expired, {caller} {outcome}, but {wrong} "
+    '(order="{order}"). If this answer ends the deliveries, the event is lost. Let the caller raise an '
+    "exception while the lock is busy, or wait for it"
+)
 _MAX_DATA: Final = 200  # characters
 _REFUSALS: Final = (
     redislock.ConcurrencyError,
@@ -74,7 +80,7 @@ class Doubts:
     def note_results(self, run: Run, serial: SerialRuns) -> None:
         """Look at the results of a run without a fault."""
         for name in sorted(serial.new_results(run)):
-            if not _is_refusal(run.outcomes[name]):
+            if not is_refusal(run.outcomes[name]):
                 self._new_results.setdefault(f"{name} {_summarize(run.outcomes[name])}", run.order)
         if not self._about_writers and (writers := serial.unexpected_writers(run)):
             self._about_writers = _UNEXPECTED_WRITERS.format(" and ".join(sorted(writers)), run.order)
@@ -86,6 +92,16 @@ class Doubts:
         shown = ", ".join(str(entry) for entry in changed if serial.is_lasting(entry.key))
         shown = shorten(shown, _MAX_DATA) or "they are unchanged or deleted"
         self.about_fault = _HALF_DONE.format(shown, run.order)
+
+    def note_early_answer(self, run: Run, *, has_check: bool) -> None:
+        """Take a wrong run whose repetition has returned while the locks remained."""
+        self.about_fault = _EARLY_ANSWER.format(
+            locks=shorten(", ".join(sorted(map(to_text, run.locks))), _MAX_DATA),
+            caller=run.repeated,
+            outcome=_summarize(run.outcomes[run.repeated]),
+            wrong="check fails" if has_check else "the data are wrong",
+            order=run.order,
+        )
 
     def texts(self, serial: SerialRuns, *, has_check: bool) -> list[str]:
         """Return all warnings, including those about the serial runs."""
@@ -126,7 +142,7 @@ def _summarize(outcome: Outcome) -> str:
     return first_line + "..." * bool(has_more)
 
 
-def _is_refusal(outcome: Outcome) -> bool:
+def is_refusal(outcome: Outcome) -> bool:
     """Return whether a caller has returned or raised one of redislock's refusals."""
     value = outcome.value
     if isinstance(value, BaseException):
