@@ -2,5 +2,5 @@
 
 `search` chooses the runs, `runner` prepares one, `scheduler` executes it, `verdict` judges it, and `report`
 describes it. `doubts` has the warnings. `database` reads Redis. `postgres`, `postgres_wire`, `statements` and
-`tables` add PostgreSQL.
+`tables` add PostgreSQL. `own_data`, `own_scripts` and `cleanups` recognize what comes from redislock itself.
 """
