@@ -32,6 +32,11 @@ def is_shared_lock(key: bytes, members: Iterable[bytes]) -> bool:
     return not role_of(to_text(key)) and any(map(LOCK_TOKEN.match, members))
 
 
+def is_recent_writes(key: str) -> bool:
+    """Return whether a key is an entity's list of recent writes. Each write adds a token to this string."""
+    return role_of(key) == "writes"
+
+
 def is_history_or_stored_result(entry: Entry) -> bool:
     """Return whether an entry only records what has happened to a budget."""
     is_history = entry.key.endswith(":history") and _HISTORY.match(entry.value)
@@ -45,8 +50,7 @@ def has_reservation(data: Iterable[Entry]) -> bool:
 
 def without_traces_of_repetitions(data: Iterable[Entry]) -> list[Entry]:
     """Return the data without the bookkeeping that changes when a call is repeated."""
-    # Each write of an entity adds a token to its list of recent writes.
-    return [_without_reservation_token(entry) for entry in data if role_of(entry.key) != "writes"]
+    return [_without_reservation_token(entry) for entry in data if not is_recent_writes(entry.key)]
 
 
 def _without_reservation_token(entry: Entry) -> Entry:
