@@ -261,15 +261,16 @@ def test_button_resets_the_page_but_the_check_covers_the_whole_run(start, server
 @pytest.mark.ci
 @pytest.mark.parametrize(("workers", "changes_back"), [(0, False), (0, True), (1, False)])
 def test_check_is_not_possible_after_edit_has_changed_the_prefix(start, server, user, workers, changes_back):
-    site = start("--key-prefix", user, workers=workers, source=TEN_CALLS)
+    host = f"{server.url}?prefix={user}"
+    site = start(workers=workers, host=host, source=TEN_CALLS)
     site.post("/swarm", user_count=1, spawn_rate=1)
     wait_until(lambda: site.ok("withdraw_lua") == 10)
     with redislock.Client(server.url, prefix=f"{user}-new") as client:
         client.init(user, 100)
-    site.post("/swarm", user_count=2, spawn_rate=2, key_prefix=f"{user}-new")
+    site.post("/swarm", user_count=2, spawn_rate=2, host=f"{host}-new")
     wait_until(lambda: site.ok("withdraw_lua") == 20)
     if changes_back:
-        site.post("/swarm", user_count=2, spawn_rate=2, key_prefix=user)
+        site.post("/swarm", user_count=2, spawn_rate=2, host=host)
     site.post("/stop")
     assert re.match("not possible: .*prefix", site.get("/withdrawals/data")["consistency"])
 
@@ -364,10 +365,17 @@ def test_page_of_locust_follows_a_slow_set_up(start, browser, own_server, user, 
 
 
 @pytest.mark.ci
-def test_edit_must_keep_the_strategies(start, browser):
-    site = start("WithdrawingUser")
-    site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua,watch")
+def test_edit_keeps_the_arguments_of_the_run(start, browser, user):
+    secret = 'lambda parser: parser.add_argument("--token", default="", is_secret=True)'
+    source = (LOCUSTFILES / "locustfile.py").read_text(encoding="utf-8")
+    source = source.replace(
+        "events.init_command_line_parser.add_listener(add_arguments)", ""
+    )  # `start` adds it
+    site = start("WithdrawingUser", source=f"{source}events.init_command_line_parser.add_listener({secret})")
+    form = {"strategies": "lua,watch", "key_prefix": user, "user_id": "other", "token": "s3same"}
+    site.post("/swarm", user_count=2, spawn_rate=2, **form)
     wait_until(lambda: site.ok("withdraw_lua"))
+    assert "s3same" not in site.fetch("/")
     browser.get(site.url)  # the page does not know the form of this run
     press(browser, "Edit")
     fill_in(browser, "userCount", "1")
@@ -385,8 +393,12 @@ def test_edit_must_keep_the_strategies(start, browser):
     assert site.get("/stats/requests")["user_count"] == 1
     assert not site.post("/swarm", user_count=2, spawn_rate=2, strategies="watch,lua")["success"]
     assert "--max-contenders" in site.post("/swarm", user_count=2, spawn_rate=2, max_contenders=8)["message"]
+    assert "--key-prefix" in site.post("/swarm", user_count=2, spawn_rate=2, key_prefix="")["message"]
     assert site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua, watch")["success"]
+    wait_until(lambda: site.get("/stats/requests")["user_count"] == 2)
     site.post("/stop")
+    assert site.get("/withdrawals/data")["consistency"] == "passed"
+    assert "missing" not in site.fetch("/stats/requests/csv")  # the default account does not exist
     assert not site.ok("withdraw_lock")
     assert site.post("/swarm", user_count=1, spawn_rate=1, strategies="lock")["success"]
     wait_until(lambda: site.ok("withdraw_lock"))
