@@ -16,6 +16,7 @@ from shared.locust.locust_site import START, TIMEOUT, wait_for_workers, wait_unt
 from shared.processes.browser import open_browser
 
 import redislock
+from redislock._servers.redis import check_port
 
 pytestmark = needs_locust
 
@@ -438,6 +439,14 @@ def test_empty_host_is_refused_if_the_default_is_invalid(start):
     wait_until(lambda: site.ok("withdraw_lua"))
     site.post("/stop")
     assert "REDISLOCK_URL" in site.post("/swarm", user_count=1, spawn_rate=1, host="")["message"]
+
+
+@pytest.mark.ci
+def test_start_without_workers_is_refused(start):
+    site = start("--master", "--master-bind-host", "127.0.0.1", "--master-bind-port", str(check_port(0)))
+    response = site.post("/swarm", user_count=1, spawn_rate=1)
+    assert not response["success"]
+    assert re.search("worker.*try again", response["message"])
 
 
 @pytest.mark.ci
