@@ -3,6 +3,7 @@
 import copy
 import csv
 import io
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
@@ -46,7 +47,18 @@ def saves_page(run: Run) -> bool:
 
 def delete_earlier_files(environment: Environment) -> None:
     """Delete the files that this process would replace at its exit, because it may fail before that."""
-    for name in _file_names(environment).values():
+    names = _file_names(environment)
+    if "html" in names and environment.web_ui is not None and _has_placeholder(environment.parsed_options):
+        del names["html"], names["page"]  # a later form can still change them
+    _delete(names.values())
+
+
+def _has_placeholder(options: Any) -> bool:
+    return any(each in options.html_file for each in ("{u}", "{r}", "{t}"))
+
+
+def _delete(names: Iterable[str]) -> None:
+    for name in names:
         try:
             if Path(name).is_file(follow_symlinks=False):  # not /dev/stdout
                 Path(name).unlink()

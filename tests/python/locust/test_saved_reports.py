@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 from shared.examples.doc_snippets import last_snippet
 from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust, run_locust
+from shared.locust.locust_site import wait_until
 from shared.processes import fork_server
 from shared.processes.browser import open_browser
 
@@ -95,6 +96,20 @@ def test_failed_start_leaves_no_earlier_results(run_task, tmp_path):
     assert earlier < {file.name for file in tmp_path.iterdir()}
     run_task(WITHDRAW, *files, "--host", "http://127.0.0.1:1", users=None, until=False, code=2)
     assert earlier.isdisjoint(file.name for file in tmp_path.iterdir())
+
+
+def test_web_ui_deletes_only_the_files_that_it_replaces(start, tmp_path):
+    kept, replaced = [tmp_path / "8.html", tmp_path / "8.redislock.html"], tmp_path / "run.redislock.csv"
+    for file in (*kept, replaced):
+        file.touch()
+    site = start("--html", tmp_path / "{u}.html", "--csv", tmp_path / "run")
+    for users in (8, 2):
+        site.post("/swarm", user_count=users, spawn_rate=users)
+        wait_until(lambda users=users: site.get("/stats/requests")["user_count"] == users)
+        site.post("/stop")
+    assert not replaced.exists()
+    site.stop()
+    assert all(file.exists() for file in (*kept, replaced, tmp_path / "2.redislock.html"))
 
 
 PRINT_CONTENDERS = """
