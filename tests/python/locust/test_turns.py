@@ -55,6 +55,18 @@ class Agent(Buyer):
         time.sleep(0.01)
 
 Agent.tasks = [Agent.work]
+
+import locust.runners
+locust.runners.WORKER_REPORT_INTERVAL = 0.05
+
+class Visit(locust.TaskSet):
+    tasks = [lambda self: Buyer.work(self.user)]
+
+    def on_start(self):
+        self.client.withdraw_lua("ann", 1)
+        time.sleep(0.2)  # so that a worker reports this call before the user takes turns
+
+Buyer.tasks = [Visit]
 """
 
 
