@@ -2,6 +2,7 @@
 
 When all users have started, each makes the payments in PLAN once. Then the run compares the final balances
 with the expected ones, and ends. With `--strategy naive`, they differ, and the exit code is 1.
+It is also 1 if the run is stopped before this comparison.
 --processes and the web UI can be used.
 The server is that of `--host redis://…` or REDISLOCK_URL.
 """
@@ -13,6 +14,7 @@ from gevent.event import Event
 from locust import constant, events, task
 from locust.env import Environment
 from locust.rpc import Message
+from locust.runners import WorkerRunner
 
 from redislock.locust import RedisLockUser
 
@@ -21,6 +23,7 @@ START = {"bank-ann": 1000, "bank-bob": 500}
 PLAN = [("bank-ann", 100), ("bank-ann", -30), ("bank-bob", 50), ("bank-bob", -45)]
 
 all_started = Event()
+compared = Event()
 finished: list[Message] = []  # one from each customer of this run, in the master or the only process
 
 
@@ -60,6 +63,7 @@ class Customer(RedisLockUser):
 @events.test_start.add_listener
 def begin_run(**_: object) -> None:
     all_started.clear()
+    compared.clear()
     finished.clear()
 
 
@@ -79,6 +83,13 @@ def end_when_all_are_done(environment: Environment, **_: object) -> None:
     environment.runner.register_message("customer_done", on_done)
 
 
+@events.test_stop.add_listener
+def require_comparison(environment: Environment, **_: object) -> None:
+    if not compared.is_set() and not isinstance(environment.runner, WorkerRunner):
+        print("the balances were not compared, because the run was stopped before all customers had paid")
+        environment.process_exit_code = 1
+
+
 def end_run(environment: Environment) -> None:
     try:
         compare_balances(environment)
@@ -95,3 +106,4 @@ def compare_balances(environment: Environment) -> None:
             print(f"{account}: expected {expected}, found {balance}")
             if balance != expected:
                 environment.process_exit_code = 1
+    compared.set()

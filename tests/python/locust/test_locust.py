@@ -203,3 +203,13 @@ def test_bank_compares_the_balances_with_the_expected_ones(server, user, process
     balance = balance_of(server, "bank-ann", prefix=user)
     assert f"bank-ann: expected {1000 + 16 * 70}, found {balance}\n" in run.output
     assert (balance == 1000 + 16 * 70) == (run.check == "passed") == is_safe
+    assert "not compared" not in run.output
+
+
+@pytest.mark.ci
+@in_one_and_two_processes
+def test_bank_fails_if_it_is_stopped_before_the_comparison(server, user, processes):
+    variables = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user}
+    arguments = "-r", "1", "-t", "2s", *processes
+    run = run_locust(*arguments, file="bank.py", users=20, until=False, code=1, **variables)
+    assert run.output.count("not compared") == 1
