@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 from shared.examples.doc_snippets import last_snippet
-from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust, run_locust
+from shared.locust.locust_runs import LOCUSTFILES, buyer, in_one_and_two_processes, needs_locust, run_locust
 from shared.locust.locust_site import wait_until
 from shared.processes import fork_server
 from shared.processes.browser import open_browser
@@ -96,6 +96,29 @@ def test_failed_start_leaves_no_earlier_results(run_task, tmp_path):
     assert earlier < {file.name for file in tmp_path.iterdir()}
     run_task(WITHDRAW, *files, "--host", "http://127.0.0.1:1", users=None, until=False, code=2)
     assert earlier.isdisjoint(file.name for file in tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "deleted"),
+    [
+        ("--strategy typo", 2, {"a.redislock.csv", "a.redislock.html"}),
+        ("--strategy typo --html {u}.html", 2, {"a.redislock.csv"}),
+        ("--strategy typo --worker", 2, set()),
+        ("--strategy typo --csv", 2, set()),
+        ("--help", 0, set()),
+        ("--list", 0, set()),
+        ("--show-task-ratio", 0, set()),
+    ],
+)
+def test_invalid_argument_leaves_none_of_our_earlier_results(tmp_path, arguments, code, deleted):
+    earlier = {"a.html", "a.redislock.csv", "a.redislock.html", "{u}.redislock.html"}
+    for name in earlier:
+        (tmp_path / name).touch()
+    command = ["-m", "locust", "-f", LOCUSTFILES / "bank.py", "--csv", "a", "--html", "a.html"]
+    done = fork_server.run(fork_server.LOCUST, [*command, *arguments.split()], cwd=tmp_path)
+    assert done.returncode == code
+    assert "Traceback" not in done.stderr
+    assert earlier - {file.name for file in tmp_path.iterdir()} == deleted
 
 
 def test_web_ui_deletes_only_the_files_that_it_replaces(start, tmp_path):
