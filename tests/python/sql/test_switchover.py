@@ -101,6 +101,7 @@ def test_client_discards_only_refusing_connections_of_the_applications_engine(se
 def test_standby_is_asked_again_until_the_timeout_or_its_promotion(servers, api):
     _, standby, _ = servers
     with contextlib.closing(SQL_ADAPTERS[api](standby.url, timeout=30)) as client:
+        fill_pool(client)  # on an overloaded machine, connecting could take the whole short timeout
         errors = listen(client, "handle_error")
         for strategy in POSTGRES_STRATEGIES:
             errors.clear()
