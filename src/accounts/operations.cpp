@@ -1,6 +1,7 @@
 #include "accounts/operations.hpp"
 
 #include <algorithm>
+#include <format>
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
@@ -9,12 +10,38 @@
 #include "accounts/short_path.hpp"
 #include "types/random.hpp"
 #include "wire/numbers.hpp"
+#include "wire/reader.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {
 namespace {
 
 constexpr nanos min_creation_ttl = 60 * second;
+
+constexpr std::size_t max_reply_size = wire::reply_limits{}.bytes;
+constexpr std::size_t max_entry_size = 2048;  // with an id of 1,024 bytes, and an encoded memo of 768
+constexpr auto entries_that_always_fit = static_cast<std::uint32_t>(max_reply_size / max_entry_size);
+
+engine::execute_wait read_entries(engine::context& ctx, const std::string& key, std::uint32_t limit) {
+    return ctx.execute(engine::resend::read, "LRANGE", key, 0, limit - 1);
+}
+
+// A reply that is too large would close the connection, which other calls share. The script does not return
+// the entries itself, because Lua would need seconds for so many similar texts on Redis 6.2.
+engine::task<result<wire::reply>> read_many_entries(engine::context& ctx, const std::string& key,
+                                                    std::uint32_t limit) {
+    const std::vector keys{key};
+    const auto fitting = co_await ctx.execute_script(engine::resend::read, scripts::measure_history, keys,
+                                                     limit, max_reply_size);
+    // A user that may only read cannot run scripts.
+    if (!fitting && fitting.error().code != errc::no_permission) co_return fitting.error();
+    if (fitting && fitting->integer >= 0) {
+        co_return error{errc::protocol, std::format("the history in '{}' does not fit into one reply of {} "
+                                                    "MiB; pass a limit of at most {} entries",
+                                                    key, max_reply_size >> 20U, fitting->integer)};
+    }
+    co_return co_await read_entries(ctx, key, limit);
+}
 
 outcome create(engine::context& ctx, const settings& settings, request account, bool if_missing,
                std::int64_t expires_at_ms) {
@@ -132,16 +159,21 @@ engine::reads<std::optional<amount>> balance(engine::context& ctx, const setting
 engine::reads<std::vector<history_entry>> history(engine::context& ctx, const settings& settings,
                                                   const account_keys& keys) {
     std::vector<history_entry> entries;
-    if (settings.history_length() == 0) co_return entries;
-    auto reply = co_await ctx.execute(engine::resend::read, "LRANGE", keys.history(), 0,
-                                      settings.history_length() - 1);
+    const std::uint32_t limit = settings.history_length();
+    if (limit == 0) co_return entries;
+    const std::string key = keys.history();
+    const std::uint32_t safe_limit =
+        ctx.server().is_in_memory() ? limit : std::min(limit, entries_that_always_fit);
+    auto reply = co_await read_entries(ctx, key, safe_limit);
+    if (reply && reply->items.size() == safe_limit && safe_limit < limit)
+        reply = co_await read_many_entries(ctx, key, limit);
     if (!reply) co_return std::move(reply.error());
     if (reply->type != wire::reply::kind::array) co_return wire::unexpected_reply(*reply);
     for (const auto& item : reply->items) {
         auto entry = decode_entry(item.text);
         if (!entry) {
             co_return error{errc::wrong_type,
-                            "key '" + keys.history() + "' contains an entry that is not from redislock"};
+                            "key '" + key + "' contains an entry that is not from redislock"};
         }
         entries.push_back(std::move(*entry));
     }

@@ -114,11 +114,16 @@ std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::
     return budgets;
 }
 
+result<done> check_account_count(std::size_t count) {
+    if (count <= max_accounts) return done{};
+    return {errc::invalid_argument, "name at most 100 accounts, stocks and quotas"};
+}
+
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
     std::size_t count = 0;
     for (const auto& named_budget : budgets) count += named_budget.sources.size();
     if (count == 0) return {errc::invalid_argument, "name at least one account"};
-    if (count > max_accounts) return {errc::invalid_argument, "name at most 100 accounts, stocks and quotas"};
+    if (auto checked = check_account_count(count); !checked) return checked.error();
     if (const std::string twice = find_repetition(budgets); !twice.empty())
         return {errc::invalid_argument, twice + " is named twice; name each account, stock and quota once"};
     auto order = std::ranges::to<std::vector>(std::views::iota(0UZ, budgets.size()));

@@ -16,6 +16,8 @@ namespace redislock::accounts {
 
 /// The maximum number of accounts and quotas in a request.
 inline constexpr std::size_t max_accounts = 100;
+/// errc::invalid_argument if a request names more.
+result<done> check_account_count(std::size_t count);
 
 /// A period of a quota, from `begin` to before `end`, in seconds since 1970.
 struct quota_period {

@@ -213,7 +213,9 @@ public:
 
     operation_ptr scan(const py::object& start, const std::optional<accounts::scan_ptr>& scan,
                        const py::object& timeout) const {
-        return make<page_as_tuple>(timeout, accounts::scan_accounts, scheme(), to_text(start, "start"),
+        std::string text = to_text(start, "start");
+        unwrap(check_lookup_length(text, "start"));
+        return make<page_as_tuple>(timeout, accounts::scan_accounts, scheme(), std::move(text),
                                    scan.value_or(nullptr));
     }
 

@@ -77,7 +77,9 @@ std::string to_key(const py::object& object) {
 condition to_condition(bool conditional, const py::object& if_match) {
     if (!conditional) return {};
     if (if_match.is_none()) return {condition::kind::nothing, {}};
-    return {condition::kind::this_etag, to_text(if_match, "if_match")};
+    std::string etag = to_text(if_match, "if_match");
+    unwrap(check_lookup_length(etag, "if_match"));
+    return {condition::kind::this_etag, std::move(etag)};
 }
 
 nanos to_ttl(const py::object& object) { return object.is_none() ? 0 : to_expiry(object, "ttl"); }

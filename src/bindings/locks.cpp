@@ -215,6 +215,7 @@ public:
         if (!names.is_none()) {
             bytes = to_list_of_bytes(names, "name");
             if (bytes.empty()) throw py::value_error("names must not be empty; use None for all locks");
+            for (const auto& name : bytes) unwrap(check_lookup_length(name, "name"));
         }
         locks::selection wanted;
         if (!first.is_none()) {

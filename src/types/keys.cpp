@@ -78,6 +78,11 @@ result<done> check_name_length(std::string_view name, std::string_view argument)
     return {errc::invalid_argument, join(argument, " must be at most 1024 bytes long")};
 }
 
+result<done> check_lookup_length(std::string_view text, std::string_view argument) {
+    if (text.size() <= 65'536) return done{};
+    return {errc::invalid_argument, join(argument, " must be at most 65536 bytes long")};
+}
+
 result<done> check_public_name(std::string_view name, std::string_view argument) {
     if (name.starts_with("redislock:") || name.contains(":redislock:")) {
         return {errc::invalid_argument, join(argument,

@@ -19,6 +19,9 @@ inline constexpr std::string_view stock_kind = "stock";
 bool is_utf8(std::string_view text);
 /// Names and ids have at most 1,024 bytes. `argument` is what the message calls the name.
 result<done> check_name_length(std::string_view name, std::string_view argument);
+/// For a text that is only compared with what exists, such as a name in a listing, or an ETag. It has at most
+/// 64 KiB, because keys of other programs can be longer than names.
+result<done> check_lookup_length(std::string_view text, std::string_view argument);
 /// For the name that a caller gives to a lock, an entity, a rate limit or `once`. Such a name can be its own
 /// key, so it must not look like the keys of this library. Also checks the length.
 result<done> check_public_name(std::string_view name, std::string_view argument);

@@ -1,6 +1,7 @@
 """Names and ids that end users choose: they reach no foreign keys or values, and forge no messages."""
 
 import asyncio
+import contextlib
 import itertools
 import re
 
@@ -117,6 +118,34 @@ def test_names_have_at_most_1024_bytes(shop, call):
     call(shop, "ü" * 512)
     with pytest.raises(ValueError, match="at most 1024 bytes"):
         call(shop, "ü" * 512 + "x")
+
+
+LOOKUPS = {
+    "locks": lambda shop, text: shop.locks(text),
+    "accounts": lambda shop, text: list(shop.accounts(text)),
+    "put": lambda shop, text: shop.entity("name").put(1, if_match=text),
+    "delete": lambda shop, text: shop.entity("name").delete(if_match=text),
+}
+
+
+@pytest.mark.parametrize("call", LOOKUPS.values(), ids=LOOKUPS)
+def test_texts_that_are_looked_up_have_at_most_64_kib(shop, call):
+    with contextlib.suppress(redislock.ConcurrencyError):  # no entity has this etag
+        call(shop, "ü" * 32_768)
+    with pytest.raises(ValueError, match=r"(name|start|if_match) must be at most 65536 bytes"):
+        call(shop, "ü" * 32_768 + "x")
+
+
+@pytest.mark.parametrize("call", ["confirm", "refund", "move"])
+def test_number_of_budgets_is_checked_before_their_amounts(shop, call):
+    amounts = dict.fromkeys(map(str, range(100_000)), "no number")
+    calls = {
+        "confirm": lambda: shop.confirm("alice", "order", amounts),
+        "refund": lambda: shop.refund("alice", "order", amounts, idempotency_key="return"),
+        "move": lambda: shop.move(amounts),
+    }
+    with pytest.raises(ValueError, match="at most 100 accounts"):
+        calls[call]()
 
 
 # ---- Messages
