@@ -4,6 +4,9 @@
 #include <sys/socket.h>
 
 #include <pthread.h>
+#ifdef __GLIBC__
+#include <resolv.h>
+#endif
 
 #include <cerrno>
 #include <csignal>
@@ -43,6 +46,14 @@ result<addresses> resolve(const std::string& host, int flags) {
     return numeric_addresses;
 }
 
+// After a fork, glibc gives a new thread the resolver's state of a thread of the parent, with its open
+// socket. The child could then receive the answer for which the parent waits.
+void reset_resolver_of_thread() {
+#ifdef __GLIBC__
+    res_init();
+#endif
+}
+
 // Signals must be handled by the threads of the application, so this thread blocks all of them. Returns an
 // error if the system cannot create a thread.
 std::error_code start_with_signals_blocked(std::function<void()> body) {
@@ -71,6 +82,7 @@ std::shared_ptr<lookup> lookup::start(const std::string& host, std::function<voi
         return new_lookup;
     }
     const auto thread_error = start_with_signals_blocked([new_lookup, host, notify = std::move(notify)] {
+        reset_resolver_of_thread();
         auto resolved = resolve(host, AI_ADDRCONFIG);
         {
             const std::scoped_lock guard(new_lookup->mutex_);
