@@ -48,6 +48,13 @@ std::string describe_address(const options& settings) {
                                                   : settings.host + ":" + std::to_string(settings.port);
 }
 
+// A Unix socket connects at once or never. If its backlog is full, hiredis reports no error.
+bool is_unconnected(int fd) noexcept {
+    sockaddr_un address{};
+    socklen_t size = sizeof address;
+    return getpeername(fd, reinterpret_cast<sockaddr*>(&address), &size) != 0 && errno == ENOTCONN;
+}
+
 error cannot_connect(const options& settings, std::string_view reason) {
     return connection_error("cannot connect to " + describe_address(settings) + ": " + std::string(reason));
 }
@@ -95,6 +102,11 @@ result<done> transport::established(const options& settings, tls_context* tls) {
     socklen_t size = sizeof pending;
     getsockopt(context_->fd, SOL_SOCKET, SO_ERROR, &pending, &size);
     if (pending != 0) return cannot_connect(settings, std::strerror(pending));
+    if (settings.scheme == scheme::unix_socket && is_unconnected(context_->fd)) {
+        return cannot_connect(settings,
+                              "its backlog is full, because the server hangs or gets too many new "
+                              "connections; check the server, or raise its tcp-backlog");
+    }
     context_->flags |= REDIS_CONNECTED;
     if (tls == nullptr) return done{};
     tls_ = true;
