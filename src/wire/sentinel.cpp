@@ -39,7 +39,8 @@ std::vector<server_address> parse_servers(const reply& reply, bool (*is_wanted)(
 }  // namespace
 
 bool monitored_service::is_newer_than(const monitored_service& other) const noexcept {
-    return std::tuple(epoch, successor.has_value()) > std::tuple(other.epoch, other.successor.has_value());
+    return std::tuple(epoch.value_or(0), successor.has_value()) >
+           std::tuple(other.epoch.value_or(0), other.successor.has_value());
 }
 
 void add_service_query(commands& commands, std::string_view service) {
@@ -58,7 +59,7 @@ result<std::optional<monitored_service>> parse_service(std::span<const reply> re
                               .successor = std::nullopt,
                               .replicas = parse_servers(replies[1], is_up),
                               .sentinels = parse_servers(replies[2], is_up),
-                              .epoch = parse_integer(find_field(replies[3], "config-epoch")).value_or(0),
+                              .epoch = parse_integer(find_field(replies[3], "config-epoch")),
                               .listed_sentinels = parse_servers(replies[2], is_any)};
     const auto promoted = parse_servers(replies[1], is_promoted);
     if (!promoted.empty()) {
@@ -80,7 +81,10 @@ std::optional<failover_message> parse_failover(std::string_view message) {
     auto old_master = join_address(words[service + 1], words[service + 2]);
     auto successor = join_address(words[host], words[host + 1]);
     if (!old_master || !successor) return std::nullopt;
-    return failover_message{words[service], std::move(*old_master), std::move(*successor)};
+    return failover_message{.service = words[service],
+                            .old_master = std::move(*old_master),
+                            .successor = std::move(*successor),
+                            .is_complete = !selected};
 }
 
 }  // namespace redislock::wire

@@ -22,7 +22,8 @@ struct monitored_service {
     std::optional<server_address> successor;
     std::vector<server_address> replicas;
     std::vector<server_address> sentinels;  ///< the other ones
-    std::int64_t epoch = 0;  ///< grows with each failover; 0 if the ACL forbids SENTINEL MASTER
+    /// Grows with each failover. Empty if the ACL forbids SENTINEL MASTER.
+    std::optional<std::int64_t> epoch;
     std::vector<server_address> listed_sentinels;  ///< the other ones, with those that are down
 
     bool is_newer_than(const monitored_service& other) const noexcept;
@@ -38,6 +39,7 @@ struct failover_message {
     std::string_view service;
     server_address old_master;
     server_address successor;
+    bool is_complete = false;  ///< the successor is the master
 };
 
 /// Reads a message of the channels "+selected-slave" and "+switch-master".

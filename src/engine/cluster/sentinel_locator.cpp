@@ -1,6 +1,7 @@
 #include "engine/cluster/sentinel_locator.hpp"
 
 #include <algorithm>
+#include <format>
 #include <utility>
 
 namespace redislock::engine {
@@ -32,8 +33,10 @@ std::vector<backend*> sentinel_locator::sources() {
     return {sentinels.begin(), sentinels.end()};
 }
 
-void sentinel_locator::on_refusal(node_number /*node*/, const wire::refusal& refusal) {
-    if (refusal.kind != wire::refusal::kind::ask) start();
+void sentinel_locator::on_refusal(node_number node, const wire::refusal& refusal) {
+    if (refusal.kind == wire::refusal::kind::ask) return;
+    if (node == master_) epoch_.forget();  // it does not answer as a master
+    start();
 }
 
 // ---- The questions
@@ -131,37 +134,66 @@ void sentinel_locator::use_newest_answer() {
 // Returns whether the master has changed.
 bool sentinel_locator::follow(const sentinel_answer& answer) {
     const endpoint& source = answer.source->endpoint();
-    const node_number master = nodes_.named_by(source, answer.service.master);
+    const named_master master{.node = nodes_.named_by(source, answer.service.master),
+                              .epoch = answer.service.epoch};
     const bool has_missed_announcement = answer.service.successor && (master_ == no_node || checks_master_);
     // During a check, the client knows less than the Sentinels: there may have been a failback.
     const bool is_outdated =
-        !checks_master_ && master == old_master_ && loop_.now() - failed_over_at_ < outdated_for;
+        !checks_master_ && master.node == old_master_ && loop_.now() - failed_over_at_ < outdated_for;
     if (is_outdated && !has_missed_announcement) return false;
+    if (is_former_master(master)) {
+        refuse(answer, master.node);
+        return false;
+    }
+    has_logged_refusal_ = false;
+    epoch_.on_answer(master, loop_.now());
     std::vector<node_number> replicas;
     replicas.reserve(answer.service.replicas.size());
     for (const auto& address : answer.service.replicas) replicas.push_back(nodes_.named_by(source, address));
     if (!has_missed_announcement) return switch_master(master, std::move(replicas));
     // If the successor does not become the master in time, the client returns to the old master. The other
     // event loops may use the old master already, so they are not told of this return.
-    switch_master(nodes_.named_by(source, *answer.service.successor), std::move(replicas));
-    old_master_ = master;
+    switch_master({.node = nodes_.named_by(source, *answer.service.successor)}, std::move(replicas));
+    old_master_ = master.node;
     failed_over_at_ = loop_.now();
     return true;
 }
 
+// The present master must still answer, because the lower epoch can also be that of new Sentinels.
+bool sentinel_locator::is_former_master(const named_master& named) {
+    return named.node != master_ && epoch_.refutes(named, master_, loop_.now()) &&
+           loop_.now() < nodes_[master_].endpoint().unreachable_at;
+}
+
+// The rounds continue, because nothing else shows when the refusal must end.
+void sentinel_locator::refuse(const sentinel_answer& answer, node_number former_master) {
+    asks_again_ = true;
+    if (std::exchange(has_logged_refusal_, true)) return;
+    loop_.log(
+        log_level::warning,
+        std::format("the Sentinel at {} names the master {}, but seems to have missed a failover: keeping "
+                    "{} while it answers as a master, at most until {} s after a Sentinel has last named it",
+                    answer.source->name(), nodes_[former_master].name(), nodes_[master_].name(),
+                    master_epoch::valid_for / second));
+}
+
 // Returns whether the master has changed.
-bool sentinel_locator::switch_master(node_number successor, std::vector<node_number> replicas) {
+bool sentinel_locator::switch_master(const named_master& successor, std::vector<node_number> replicas) {
     replicas_ = std::move(replicas);
-    if (successor == master_) return false;
-    nodes_[successor].endpoint().master_only = true;  // requests wait until it is the master
-    old_master_ = std::exchange(master_, successor);
+    if (successor.node == master_) return false;
+    endpoint& server = nodes_[successor.node].endpoint();
+    server.master_only = true;      // requests wait until it is the master
+    server.unreachable_at = never;  // earlier attempts have not reached a master
+    old_master_ = std::exchange(master_, successor.node);
     route_change change;
     change.has_new_routes = true;
     if (old_master_ != no_node) {
         failed_over_at_ = loop_.now();
         // A loop that was idle tells the other loops nothing, because they may know of a later failover.
-        change.failovers.push_back(
-            {.old_master = old_master_, .successor = successor, .tells_other_loops = !checks_master_});
+        change.failovers.push_back({.old_master = old_master_,
+                                    .successor = master_,
+                                    .tells_other_loops = !checks_master_,
+                                    .nodes = {.answers_epoch = successor.epoch}});
         change.distrusted.push_back(old_master_);
     }
     owner_.apply(change);
@@ -170,9 +202,12 @@ bool sentinel_locator::switch_master(node_number successor, std::vector<node_num
 
 void sentinel_locator::on_reported_failover(const failover& reported) {
     if (master_ == no_node || nodes_.addresses()[master_].address != reported.old_master) return;
-    const node_number successor = nodes_.addresses().expect(reported.successor);
+    const named_master successor{.node = nodes_.addresses().expect(reported.successor),
+                                 .epoch = reported.nodes.answers_epoch};
     nodes_.update();
-    if (successor != master_) switch_master(successor);
+    if (is_former_master(successor)) return;
+    epoch_.on_answer(successor, reported.noticed_at);
+    if (successor.node != master_) switch_master(successor);
     failed_over_at_ = reported.noticed_at;
 }
 
@@ -190,22 +225,28 @@ void sentinel_locator::end_check() {
 void sentinel_locator::on_message(std::string_view payload) {
     const auto message = wire::parse_failover(payload);
     if (!message || message->service != service_) return;
+    const endpoint& source = sentinels_.first();
+    const node_number successor = nodes_.named_by(source, message->successor);
+    if (message->is_complete) epoch_.on_completed_failover(successor, loop_.now());
+    else epoch_.on_planned_failover(successor);
     if (loop_.was_idle()) {
-        checks_master_ = true;
-        forget_questions();
-        answers_.clear();
-        wake_at(loop_.now());
-        route_change change;
-        change.has_new_routes = true;  // so that queued requests wait, too
-        owner_.apply(change);
+        begin_check();
         return;
     }
     checks_master_ = false;  // the answers to the check may be older than this
-    const endpoint& source = sentinels_.first();
-    if (master_ == no_node) switch_master(nodes_.named_by(source, message->old_master));
-    if (const node_number successor = nodes_.named_by(source, message->successor); successor != master_)
-        switch_master(successor);
+    if (master_ == no_node) switch_master({.node = nodes_.named_by(source, message->old_master)});
+    if (successor != master_) switch_master({.node = successor});
     owner_.send_waiting();
+}
+
+void sentinel_locator::begin_check() {
+    checks_master_ = true;
+    forget_questions();
+    answers_.clear();
+    wake_at(loop_.now());
+    route_change change;
+    change.has_new_routes = true;  // so that queued requests wait, too
+    owner_.apply(change);
 }
 
 }  // namespace redislock::engine

@@ -1,7 +1,8 @@
 // Finds the master behind Sentinels, by their answers and their announcements.
 //
 // Sentinels do not learn of a failover at the same time. So the client asks all of them, and uses the newest
-// answer.
+// answer. If only Sentinels answer that know less than the client, the client keeps its master, as long as
+// this master answers (master_epoch.hpp).
 #pragma once
 
 #include <span>
@@ -9,6 +10,7 @@
 #include <vector>
 
 #include "engine/cluster/discovery.hpp"
+#include "engine/cluster/master_epoch.hpp"
 #include "engine/cluster/node_list.hpp"
 #include "engine/cluster/sentinel_list.hpp"
 
@@ -47,10 +49,13 @@ private:
     void use_newest_answer();
     // The master
     bool follow(const sentinel_answer& answer);
-    bool switch_master(node_number successor, std::vector<node_number> replicas = {});
+    bool is_former_master(const named_master& named);
+    void refuse(const sentinel_answer& answer, node_number former_master);
+    bool switch_master(const named_master& successor, std::vector<node_number> replicas = {});
     void end_check();
     // The announcements
     void on_message(std::string_view payload) override;
+    void begin_check();
     void on_subscribed() override { start(); }
     void on_unsubscribed(const error& /*reason*/) override {}
 
@@ -64,6 +69,8 @@ private:
     std::vector<node_number> replicas_;  // of `master_`; unknown until the Sentinels name them
     node_number old_master_ = no_node;   // the one before `master_`
     nanos failed_over_at_ = long_ago;
+    master_epoch epoch_;
+    bool has_logged_refusal_ = false;  // since the client has last followed an answer
     // A check: after an announcement that may be old, requests wait until the Sentinels have answered.
     bool checks_master_ = false;
 };

@@ -5,18 +5,25 @@ import contextlib
 import time
 
 import pytest
+from shared.cluster.sentinels import (
+    SERVICE,
+    balance_on,
+    fail_over,
+    has_subscriber,
+    make_replica,
+    pay_for,
+    port_of_master,
+    start_sentinel,
+)
 from shared.cluster.server_changes import is_master, pause, resume
 from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio
-from redislock._servers.group import read_info
 from redislock._servers.redis import HOST, send_command
 from redislock._servers.sentinel import TemporarySentinel
 
 pytestmark = pytest.mark.ci
-
-SERVICE = "mymaster"
 
 
 @pytest.fixture
@@ -34,15 +41,6 @@ def client(deployment, connect):
     return made
 
 
-def has_subscriber(sentinel):
-    return " sub=2" in send_command(sentinel.socket, "CLIENT LIST")
-
-
-def start_sentinel(start_server, master, *settings, port=0):
-    lines = [f"monitor {SERVICE} {HOST} {master.port} 2", *settings]
-    return start_server(port=port, config={"sentinel": lines})
-
-
 def known_sentinel(port):
     return f"known-sentinel {SERVICE} {HOST} {port} {port:040x}"
 
@@ -52,37 +50,6 @@ def listed_by(sentinel):
     entries = send_command(sentinel.socket, f"SENTINEL SENTINELS {SERVICE}")
     fields = [dict(zip(entry[::2], entry[1::2], strict=True)) for entry in entries]
     return {int(entry["port"]): entry["flags"] for entry in fields}
-
-
-def port_of_master(sentinel):
-    return int(send_command(sentinel.socket, f"SENTINEL GET-MASTER-ADDR-BY-NAME {SERVICE}")[1])
-
-
-def fail_over(sentinel, successor):
-    """Let one Sentinel promote the replica."""
-    wait_until(lambda: send_command(sentinel.socket, f"SENTINEL FAILOVER {SERVICE}") == "OK", 60)
-    wait_until(lambda: port_of_master(sentinel) == successor.port)
-
-
-def make_replica(server, master):
-    """Do at once what the Sentinels would do after some seconds."""
-    send_command(server.socket, f"REPLICAOF {HOST} {master.port}")
-    wait_until(lambda: read_info(server, "INFO replication")["master_link_status"] == "up")
-
-
-def balance_on(server):
-    with redislock.Client(server.url) as direct:
-        return direct.balance("alice")
-
-
-def pay_for(client, seconds):
-    """Make payments of 1, and return their number."""
-    payments, end = 0, time.monotonic() + seconds
-    while time.monotonic() < end:
-        assert client.withdraw("alice", 1)
-        payments += 1
-        time.sleep(0.02)
-    return payments
 
 
 @pytest.mark.parametrize("is_first_down", [False, True], ids=["all answer", "the one of the URL is down"])

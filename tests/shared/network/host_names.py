@@ -2,8 +2,7 @@
 
 from shared.processes.programs import run_tool
 
-# Reads the addresses of a name that ends with ".test" from the file with this name. Like many DNS servers, it
-# changes their order each time.
+# Reads the addresses of a name that ends with ".test" from the file with this name, see `HostNames.set`.
 SOURCE = """
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -11,6 +10,7 @@ SOURCE = """
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 typedef int lookup(const char *, const char *, const struct addrinfo *, struct addrinfo **);
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
                 struct addrinfo **found) {
@@ -22,7 +22,9 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     char path[4096], addresses[16][16];
     snprintf(path, sizeof path, "%s/%s", getenv("HOST_NAMES_FOLDER"), name);
     FILE *file = fopen(path, "r");
-    unsigned count = 0, first = calls++;
+    unsigned count = 0, rotates = 0, delay = 0;
+    if (file && fscanf(file, "%u %u", &rotates, &delay) == 2) sleep(delay);
+    unsigned first = rotates * calls++;
     while (file && count < 16 && fscanf(file, "%15s", addresses[count]) == 1) ++count;
     if (file) fclose(file);
     for (unsigned i = 0; i < count; ++i) {
@@ -50,8 +52,11 @@ class HostNames:
         self.variables = {"LD_PRELOAD": resolver, "HOST_NAMES_FOLDER": folder}
         """A program needs these environment variables to resolve the names."""
 
-    def set(self, name, *addresses):
-        """Replace the addresses of a name."""
+    def set(self, name, *addresses, rotates=True, delay=0):
+        """Replace the addresses of a name. A lookup takes `delay` whole seconds.
+
+        If the name `rotates`, each lookup changes the order of its addresses, as many DNS servers do.
+        """
         draft = self._folder / f"{name}.new"
-        draft.write_text(" ".join(addresses), encoding="ascii")
+        draft.write_text(f"{rotates:d} {delay} {' '.join(addresses)}", encoding="ascii")
         draft.replace(self._folder / name)
