@@ -67,6 +67,6 @@ engine::reads<std::vector<history_entry>> history(engine::context& ctx, const se
                                                   const account_keys& keys);
 
 /// Never fails: the report also describes a server that is not reachable.
-engine::reads<health_report> health(engine::context& ctx);
+engine::reads<health_report> health(engine::context& ctx, const settings& settings);
 
 }  // namespace redislock::accounts

@@ -208,7 +208,7 @@ public:
     }
 
     operation_ptr health(const py::object& timeout) const {
-        return make<valid_health>(timeout, accounts::health);
+        return make<valid_health>(timeout, accounts::health, settings_);
     }
 
     operation_ptr scan(const py::object& start, const std::optional<accounts::scan_ptr>& scan,

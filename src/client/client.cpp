@@ -141,6 +141,6 @@ result<std::vector<history_entry>> client::history(text user, whole_number limit
     return state_->run(&accounts::history, call->settings, call->change.keys);
 }
 
-result<health_report> client::health() const { return state_->run(&accounts::health); }
+result<health_report> client::health() const { return state_->run(&accounts::health, state_->settings); }
 
 }  // namespace redislock

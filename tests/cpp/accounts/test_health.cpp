@@ -1,6 +1,7 @@
 // Health reports: decoding INFO, and warnings about settings that can lose money.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <vector>
@@ -21,12 +22,16 @@ public:
     health_call() : operation_of(5 * second, engine::intent::begin) {}
 
 private:
-    engine::task<result<health_report>> body(engine::context& ctx) override { return health(ctx); }
+    engine::task<result<health_report>> body(engine::context& ctx) override { return health(ctx, settings_); }
+
+    settings settings_;
 };
 
 struct health_test : testing::Test {
     engine::fake_reactor reactor;
     std::uint32_t acks = 0;
+    std::string cluster_databases = "1";
+    wire::reply last_dry_run = simple("OK");
 
     health_report report(const std::string& info, const std::string& save = "",
                          const std::string& full_coverage = "yes",
@@ -43,22 +48,34 @@ struct health_test : testing::Test {
             reactor.shared().oldest(),
             "INFO | CONFIG GET save | CONFIG GET cluster-require-full-coverage | "
             "CONFIG GET min-replicas-to-write | CONFIG GET aof-load-truncated | CONFIG GET appendfsync | "
-            "CONFIG GET no-appendfsync-on-rewrite");
+            "CONFIG GET no-appendfsync-on-rewrite | CONFIG GET cluster-databases");
         reactor.shared().answer({bulk(info), list({bulk("save"), bulk(save)}),
                                  list({bulk("cluster-require-full-coverage"), bulk(full_coverage)}),
                                  list({bulk("min-replicas-to-write"), bulk(min_replicas)}),
                                  list({bulk("aof-load-truncated"), bulk("no")}),
                                  list({bulk("appendfsync"), bulk("always")}),
-                                 list({bulk("no-appendfsync-on-rewrite"), bulk("no")})});
+                                 list({bulk("no-appendfsync-on-rewrite"), bulk("no")}),
+                                 list({bulk("cluster-databases"), bulk(cluster_databases)})});
         reactor.settle();
+        if (!call->finished()) answer_dry_runs();
         EXPECT_TRUE(call->finished() && call->outcome().has_value());
         return *call->outcome();
+    }
+    void answer_dry_runs() const {
+        const std::string sent = reactor.shared().oldest();
+        EXPECT_TRUE(sent.starts_with("ACL DRYRUN default ")) << sent;
+        std::vector<wire::reply> replies(static_cast<std::size_t>(std::ranges::count(sent, '|')),
+                                         simple("OK"));
+        replies.push_back(last_dry_run);
+        reactor.shared().answer(std::move(replies));
+        reactor.settle();
     }
     static std::vector<std::string> warnings_of(const health_report& report) {
         std::vector<std::string> found;
         for (const auto& each : report.warnings) {
-            for (const auto* word : {"evicted", "no persistence", "append-only", "refuses writes",
-                                     "full-coverage", "min-replicas", "in sync", "90 %"}) {
+            for (const auto* word :
+                 {"evicted", "no persistence", "append-only", "refuses writes", "full-coverage",
+                  "min-replicas", "in sync", "90 %", "cluster-databases"}) {
                 if (each.contains(word)) found.emplace_back(word);
             }
         }
@@ -76,6 +93,17 @@ constexpr const char* healthy =
 
 std::string replace(std::string text, const std::string& before, const std::string& after) {
     return text.replace(text.find(before), before.size(), after);
+}
+
+// The INFO of a release such as "redis 8.4.3" or "valkey 9.1.0".
+std::string info_of(const std::string& release) {
+    const std::string version = release.substr(release.find(' ') + 1);
+    if (release.starts_with("redis")) return replace(healthy, "7.0.15", version);
+    return healthy + replace(release, " ", "_version:") + "\r\n";
+}
+
+std::string as_cluster(const std::string& info) {
+    return replace(info, "cluster_enabled:0", "cluster_enabled:1");
 }
 
 TEST_F(health_test, reports_server_and_latency_of_the_second_ping) {
@@ -117,6 +145,62 @@ TEST_F(health_test, warns_about_redis_before_6_2_6) {
         EXPECT_EQ(report(replace(healthy, "7.0.15", version)).warnings, strings{}) << version;
     const auto other_product = replace(healthy, "7.0.15", "4.0.0") + "kvrocks_version:2.9.0\r\n";
     EXPECT_EQ(report(other_product).warnings, strings{});
+}
+
+TEST_F(health_test, warns_about_the_default_user_on_affected_releases) {
+    last_dry_run = bulk("no permissions to run the 'zrem' command");
+    for (const auto* release :
+         {"redis 7.0.0", "redis 7.4.11", "redis 8.2.9", "redis 8.4.3", "valkey 7.2.5", "valkey 7.2.14",
+          "valkey 8.0.0", "valkey 8.0.10", "valkey 8.1.0", "valkey 8.1.9", "valkey 9.0.0", "valkey 9.0.5",
+          "valkey 9.1.0", "valkey 9.1.1"}) {
+        const auto warnings = report(info_of(release)).warnings;
+        ASSERT_EQ(warnings.size(), 1U) << release;
+        EXPECT_TRUE(warnings[0].contains(last_dry_run.text) && warnings[0].contains("user default off"));
+    }
+    for (const auto* release : {"redis 6.2.20", "redis 8.4.4", "redis 8.6.0", "redis 8.10.0", "redis unknown",
+                                "valkey 7.2.15", "valkey 8.0.11", "valkey 8.1.10", "valkey 9.0.6",
+                                "valkey 9.1.2", "valkey 9.2.0", "valkey 10.0.0", "kvrocks 7.2.0"}) {
+        const auto result = report(info_of(release));
+        EXPECT_EQ(result.warnings, strings{}) << release;
+        EXPECT_FALSE(result.details.contains("not_checked")) << release;
+    }
+}
+
+TEST_F(health_test, names_the_default_user_if_a_dry_run_fails) {
+    for (const auto* failure : {"NOPERM no acl for you", "ERR unknown command 'ACL'"}) {
+        last_dry_run = error_reply(failure);
+        auto result = report(healthy);
+        EXPECT_EQ(result.details["not_checked"], "permissions of the default user");
+        EXPECT_EQ(result.warnings, strings{});
+    }
+}
+
+TEST_F(health_test, warns_about_cluster_databases_on_affected_releases) {
+    const auto on_cluster = [&](const char* release) {
+        return warnings_of(report(as_cluster(info_of(release)), "", "no"));
+    };
+    EXPECT_EQ(on_cluster("valkey 9.1.0"), strings{}) << "one database";
+    cluster_databases = "2";
+    for (const auto* release : {"valkey 9.0.0", "valkey 9.0.6", "valkey 9.1.0", "valkey 9.1.2"})
+        EXPECT_EQ(on_cluster(release), strings{"cluster-databases"}) << release;
+    for (const auto* release :
+         {"valkey 8.1.9", "valkey 9.0.7", "valkey 9.1.3", "valkey 9.2.0", "redis 9.0.0"})
+        EXPECT_EQ(on_cluster(release), strings{}) << release;
+    EXPECT_EQ(report(info_of("valkey 9.1.0")).warnings, strings{}) << "not a cluster";
+}
+
+TEST_F(health_test, names_the_exception_from_min_replicas_on_affected_releases) {
+    acks = 1;
+    const auto names_exception = [&](const char* release) {
+        const auto* replicas = "slave0:state=online,offset=14\r\nslave1:state=online,offset=14\r\n";
+        const auto result = report(as_cluster(info_of(release)) + replicas, "", "no");
+        EXPECT_EQ(warnings_of(result), strings{"min-replicas"}) << release;
+        return result.warnings.at(0).contains("migrates");
+    };
+    for (const auto* release : {"redis 8.4.0", "redis 8.8.0", "redis 8.10.9"})
+        EXPECT_TRUE(names_exception(release)) << release;
+    for (const auto* release : {"redis 8.2.9", "redis 8.12.0", "redis 9.0.0", "valkey 9.1.0"})
+        EXPECT_FALSE(names_exception(release)) << release;
 }
 
 TEST_F(health_test, warns_about_eviction_only_if_memory_is_limited) {
@@ -202,7 +286,7 @@ TEST_F(health_test, without_config_permission_assumes_snapshots) {
     reactor.shared().answer({bulk(replace(healthy, "aof_enabled:1", "aof_enabled:0")),
                              error_reply("NOPERM no config for you"), error_reply("NOPERM"),
                              error_reply("NOPERM"), error_reply("NOPERM"), error_reply("NOPERM"),
-                             error_reply("NOPERM")});
+                             error_reply("NOPERM"), error_reply("NOPERM")});
     reactor.settle();
     EXPECT_EQ(warnings_of(*call->outcome()), strings{"append-only"});
 }

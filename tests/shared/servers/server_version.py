@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+from typing import NoReturn
 
 import pytest
 
@@ -36,9 +37,21 @@ def find_redis(major, minor):
     version = f"{major}.{minor}"
     path = shutil.which(f"redis-server-{version}")
     if path is None:
-        end = pytest.fail if os.environ.get("REDISLOCK_TEST_ALL") == "1" else pytest.skip
-        end(f"needs redis-server-{version} on the PATH (conda-forge: redis-server={version})")
+        _end_test(f"needs redis-server-{version} on the PATH (conda-forge: redis-server={version})")
     return ServerProgram(path)
+
+
+def find_valkey(version: str) -> ServerProgram:
+    """The same for a release of Valkey, such as "9.1.0"."""
+    path = shutil.which("valkey-server")
+    if path is None or f" {version} " not in ServerProgram(path).describe():
+        _end_test(f"needs valkey-server {version} on the PATH (conda-forge: valkey-server={version})")
+    return ServerProgram(path)
+
+
+def _end_test(reason: str) -> NoReturn:
+    end = pytest.fail if os.environ.get("REDISLOCK_TEST_ALL") == "1" else pytest.skip
+    end(reason)
 
 
 def require_atomic_migration():
