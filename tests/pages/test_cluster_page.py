@@ -64,6 +64,7 @@ class ClusterOperator(Operator):
             "use-sentinel-url": lambda: None,
             "stop-application": lambda: None,
             "move-backup-away": lambda: None,
+            "restore-min-replicas": lambda: None,  # with one replica each, it stays 0
             "stop-relays": self.kill_relays,
             "start-relays-with-old-url": lambda: self.start_relays(changes_guide.EXPORT_RELAY_URL),
             "add-cluster-settings": self._add_cluster_settings,
@@ -175,6 +176,8 @@ class ClusterOperator(Operator):
             "migrating-master": [self.master],
             "one-server": [self.master],
             "every-server": list(itertools.chain(*self.pairs)),
+            "every-master": [pair[0] for pair in self.pairs],
+            "every-replica": [pair[1] for pair in self.pairs],
             "both-added": self._added,
             "added-master": self.pairs[-1][:1],
             "added-replica": self.pairs[-1][1:],
