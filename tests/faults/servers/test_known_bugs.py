@@ -98,6 +98,27 @@ def test_health_warns_if_a_restart_would_discard_changes(start_affected, connect
     assert keeps_a_payment(server, client) == is_safe
 
 
+@pytest.mark.parametrize(
+    ("rule", "db", "other_db", "is_safe_since_7_2"),
+    [("", 0, 0, True), ("", 3, 3, False), ("", 0, 3, False), ("+select", 0, 3, True)],
+)
+def test_default_user_needs_select_if_another_database_than_0_has_keys(
+    start_affected, connect, rule, db, other_db, is_safe_since_7_2
+):
+    server = start_affected(f"default on nopass ~* +@read +@write +ping {rule}")
+    client = connect(url_of(server), db=db)
+    client.init("bob", 1)
+    connect(url_of(server), db=other_db).init("cache", 1)
+    report = client.health()
+    is_safe = is_safe_since_7_2 or report.version.startswith("7.0.")
+    assert [CURE in each for each in report.warnings] == ([] if is_safe else [True])
+    with redis.Redis(
+        port=server.port, host="127.0.0.1", username="admin", password="secret", db=other_db
+    ) as raw:
+        raw.set("cached", 1)  # outside a transaction, so the replay selects its database
+    assert keeps_a_payment(server, client) == is_safe
+
+
 @pytest.mark.parametrize("may_add", [False, True])
 def test_default_user_needs_the_change_stream_if_the_client_has_one(start_affected, connect, may_add):
     server = start_affected(" ".join(["default", BUDGET_RULE, *(rights_for_change_stream() * may_add)]))
