@@ -27,6 +27,7 @@ PAGE = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8"
 [CURE] = re.findall(r"(?m)^user (default .+)$", PAGE)
 PERSISTENT = {"appendonly": "yes", "appendfsync": "always", "aof-load-truncated": "no"}
 ADMIN = "admin on >secret ~* &* +@all"
+LOGIN = {"username": "admin", "password": "secret"}
 BUDGET_RULE = " ".join(documented_rule("shop"))
 SLOT = 2326  # of ann
 
@@ -69,9 +70,13 @@ def keeps_a_payment(server, client):
     return client.balance("ann") == 70 and len(client.history("ann")) > 0
 
 
-def apply_cure(server):
+def write_cure(server):
     file = server.socket.parent / "conf"
     file.write_text(re.sub(r"(?m)^user default .*$", f"user {CURE}", file.read_text()))
+
+
+def apply_cure(server):
+    write_cure(server)
     restart(server)
 
 
@@ -100,7 +105,7 @@ def test_health_warns_if_a_restart_would_discard_changes(start_affected, connect
 
 @pytest.mark.parametrize(
     ("rule", "db", "other_db", "is_safe_since_7_2"),
-    [("", 0, 0, True), ("", 3, 3, False), ("", 0, 3, False), ("+select", 0, 3, True)],
+    [("", 0, 0, True), ("", 3, 0, False), ("", 0, 3, False), ("+select", 0, 3, True)],
 )
 def test_default_user_needs_select_if_another_database_than_0_has_keys(
     start_affected, connect, rule, db, other_db, is_safe_since_7_2
@@ -108,14 +113,11 @@ def test_default_user_needs_select_if_another_database_than_0_has_keys(
     server = start_affected(f"default on nopass ~* +@read +@write +ping {rule}")
     client = connect(url_of(server), db=db)
     client.init("bob", 1)
-    connect(url_of(server), db=other_db).init("cache", 1)
+    with redis.Redis(unix_socket_path=str(server.socket), db=other_db, **LOGIN) as other_program:
+        other_program.set("cached", 1)
     report = client.health()
     is_safe = is_safe_since_7_2 or report.version.startswith("7.0.")
     assert [CURE in each for each in report.warnings] == ([] if is_safe else [True])
-    with redis.Redis(
-        port=server.port, host="127.0.0.1", username="admin", password="secret", db=other_db
-    ) as raw:
-        raw.set("cached", 1)  # outside a transaction, so the replay selects its database
     assert keeps_a_payment(server, client) == is_safe
 
 
@@ -138,11 +140,23 @@ def test_cure_keeps_the_changes_and_lets_nobody_log_in(start_affected, connect):
             connect(url).balance("ann")
 
 
+@pytest.mark.parametrize("sets_user", [False, True])
+def test_cure_survives_config_rewrite_only_with_acl_setuser(start_affected, connect, sets_user):
+    assert "`CONFIG REWRITE`" in PAGE
+    server = start_affected("default off")
+    write_cure(server)
+    with redis.Redis(unix_socket_path=str(server.socket), **LOGIN) as raw:
+        if sets_user:
+            raw.execute_command("ACL SETUSER", *CURE.split())
+        raw.config_rewrite()
+    assert keeps_a_payment(server, connect(url_of(server))) == sets_user
+
+
 @pytest.mark.parametrize(("is_repeated", "balance"), [(False, 70), (True, 40)])
 def test_late_cure_restores_changes_and_doubles_repeated_ones(start_affected, connect, is_repeated, balance):
     server = start_affected("default off")
     client = connect(url_of(server))
-    with redis.Redis.from_url(url_of(server).partition("?")[0]) as raw:
+    with redis.Redis(unix_socket_path=str(server.socket), **LOGIN) as raw:
         raw.set(client.keys("ann")["balance"], 100)  # outside a transaction, so it survives
     pay(client)
     restart(server)
