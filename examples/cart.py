@@ -6,6 +6,12 @@ any order. docs/how-to/shop.md explains each step.
 The shop creates the order's id, and stores the cart with it. If the browser chooses a key, the id is
 f"order:{customer}:{key}". Ship once for each row of the table `orders` whose status is "ordered".
 
+Create the payment with the idempotency key f"pay:{order}", and stop checking out an id long before the
+provider forgets this key. A changed cart or a cancelled order needs a new id.
+
+After "return the money", call `refund_card` with the key f"return:{order}". If it or `on_payment` raises, let
+the webhook fail, so that the provider repeats it.
+
 Connects to REDISLOCK_URL, else to localhost:6379, where `redislock serve` starts a server. Creates the file
 orders.db in the current directory.
 """
@@ -59,6 +65,7 @@ class CustomerCart(NamedTuple):
     customer: str
     items: dict[str, int]
     credit: int = 0  # the part of the price that the customer's account pays; the card pays the rest
+    sale: str = ""  # each sale, such as "spring", has its own limit
 
 
 type Cart = dict[str, int] | CustomerCart
@@ -67,7 +74,8 @@ type Cart = dict[str, int] | CustomerCart
 def budgets_of(cart: Cart) -> dict[Stock | Quota | str, int]:
     if isinstance(cart, dict):
         return {**stocks_of(cart)}
-    limit = client.quota(f"items:{cart.customer}", ITEMS_PER_CUSTOMER, per=None)
+    name = f"items-{cart.sale}:{cart.customer}" if cart.sale else f"items:{cart.customer}"
+    limit = client.quota(name, ITEMS_PER_CUSTOMER, per=None)
     credit = {f"credit:{cart.customer}": cart.credit} if cart.credit else {}
     return {**stocks_of(cart.items), limit: sum(cart.items.values()), **credit}
 
@@ -83,11 +91,7 @@ def explain_refusal(budget: Stock | Quota | str) -> str:
 
 
 def check_out(order: str, cart: Cart) -> str:
-    """Reserve all items, or none. Ask for the payment only after "please pay".
-
-    Create the payment with the idempotency key f"pay:{order}", and stop checking out an id long before the
-    provider forgets this key. A changed cart or a cancelled order needs a new id.
-    """
+    """Reserve all items, or none. Ask for the payment only after "please pay"."""
     reservation = client.reserve(budgets_of(cart), order, hold=TIME_TO_PAY)
     result = reservation.result
     if result.replayed and result.state == "reserved":
@@ -106,11 +110,18 @@ def check_out(order: str, cart: Cart) -> str:
             return "try again"
 
 
+def change_cart(old_order: str, old_cart: Cart, order: str, cart: Cart) -> str:
+    """Cancel the old order, and check out the new one. Repeat the call after a crash or an exception."""
+    if client.cancel(budgets_of(old_cart), old_order).state == "confirmed":
+        return "the old cart is already ordered"
+    return check_out(order, cart)
+
+
 def on_paid(order: str, cart: Cart) -> str:
     state = client.confirm(budgets_of(cart), order).state
     if state == "refunded" or is_returned(order):
         return "refunded"
-    if state == "confirmed":  # also after TIME_TO_PAY, if the items were still there
+    if state == "confirmed":  # also after TIME_TO_PAY
         mark_ordered(order)
         return "ordered"
     if state == "cancelled":  # Redis has stored this refusal, so no later webhook can confirm
@@ -131,7 +142,7 @@ def on_abandoned(order: str, cart: Cart) -> str:
 def on_refunded(order: str, cart: Cart, refund_id: str) -> str:
     """Handle the refund of the whole payment. The customer has the money: never ship or pay here."""
     mark_returned(order)  # first, so that the ticket is invalid even if Redis is down
-    state = client.confirm(budgets_of(cart), order).state  # "paid" may not have arrived yet
+    state = client.confirm(budgets_of(cart), order).state  # `refund` needs this; "paid" may come later
     if state is None:
         return "unknown order"
     if state == "confirmed":
@@ -139,12 +150,12 @@ def on_refunded(order: str, cart: Cart, refund_id: str) -> str:
     return "refunded" if state in ("refunded", "cancelled") else "ask a person"
 
 
-def on_payment(order: str, cart: Cart, event: str, refund_id: str | None = None) -> str:
-    """Handle a webhook. `cart` is the order's whole cart, as the shop has stored it.
+def refund_card(order: str, key: str) -> None:
+    """Refund the payment, with `key` as the provider's idempotency key. Raise unless it is refunded."""
 
-    After "return the money", call `refund_card` with the key f"return:{order}". If either function raises,
-    let the webhook fail, so that the provider repeats it.
-    """
+
+def on_payment(order: str, cart: Cart, event: str, refund_id: str | None = None) -> str:
+    """Handle a webhook. `cart` is the order's whole cart, as the shop has stored it."""
     match event:
         case "paid":
             return on_paid(order, cart)
@@ -156,10 +167,6 @@ def on_payment(order: str, cart: Cart, event: str, refund_id: str | None = None)
             return "ignored"
         case _:  # such as a partial refund, a failed refund or a chargeback
             return "ask a person"
-
-
-def refund_card(order: str, key: str) -> None:
-    """Refund the payment, with `key` as the provider's idempotency key. Raise unless it is refunded."""
 
 
 def return_order(order: str, cart: Cart, return_id: str) -> str:

@@ -53,6 +53,9 @@ class Sale:
     def check_out(self) -> str:
         return self.shop.check_out("order-1", self.cart)
 
+    def change(self) -> str:
+        return self.shop.change_cart("order-1", self.cart, "order-2", self.cart._replace(items={"seat": 3}))
+
     def paid(self) -> str:
         return self.shop.on_payment("order-1", self.cart, "paid")
 
@@ -81,6 +84,10 @@ def test_checkouts_of_two_customers(race: Race, shop: ModuleType, sale: Sale) ->
 
 def test_payment_and_cancellation(race: Race, sale: Sale) -> None:
     race(sale.paid, sale.abandoned, setup=sale.open_and_check_out, repeat=True)
+
+
+def test_payment_and_changed_cart(race: Race, sale: Sale) -> None:
+    race(sale.paid, sale.change, setup=sale.open_and_check_out, repeat=True)
 
 
 def test_payment_and_refund(race: Race, sale: Sale) -> None:

@@ -4,12 +4,14 @@ import ast
 import re
 import shutil
 import uuid
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from shared.examples.recipes import DAY, TOP, section
 from shared.processes.nested_pytest import run_pytest
+from shared.timing.waiting import wait_until
 
-from redislock import Client, Reservation
+from redislock import Client, IdempotencyMismatchError, Reservation
 
 
 @pytest.fixture
@@ -57,6 +59,14 @@ def test_page_shows_the_whole_example():
     _docstring, *recipe, _main, _call_of_main = ast.parse(EXAMPLE).body
     shown = section("docs/how-to/shop.md", "# A shop")
     assert {ast.get_source_segment(EXAMPLE, statement) for statement in recipe} <= set(shown)
+
+
+def test_page_defines_each_name_before_its_use():
+    statements = [ast.parse(code).body[0] for code in section("docs/how-to/shop.md", "# A shop")]
+    for index, definition in enumerate(statements):
+        if isinstance(definition, ast.FunctionDef | ast.ClassDef | ast.TypeAlias):
+            name = definition.name.id if isinstance(definition, ast.TypeAlias) else definition.name
+            assert name not in re.findall(r"\w+", "\n".join(map(ast.unparse, statements[:index])))
 
 
 @pytest.mark.ci
@@ -217,6 +227,138 @@ def test_negative_credit_is_refused(shop, cart, cart_of):
     with pytest.raises(ValueError, match="amount"):
         cart["check_out"]("order", cart_of(ITEMS, -300))
     assert left_for_ann(shop) == (100, 100, 4, 500)
+
+
+def test_sale_without_a_hold_is_one_move(shop, cart, cart_of):
+    order = cart_of(ITEMS, 300)
+    changes = {budget: -amount for budget, amount in cart["budgets_of"](order).items()}
+    assert cart["client"].move(changes, idempotency_key="order")
+    with pytest.raises(IdempotencyMismatchError):
+        cart["on_paid"]("order", order)
+    assert left_for_ann(shop) == (98, 99, 1, 200)
+
+
+@pytest.mark.parametrize(
+    ("minutes", "answer", "left"), [(1, "ordered", (1, 0)), (16, "return the money", (3, 1))]
+)
+@pytest.mark.ci
+def test_payment_after_the_period_of_a_limit_needs_an_open_reservation(
+    recipes, shop, cart, check_out, webhook, minutes, answer, left
+):
+    limit = shop.quota("items:ann", 4, per=timedelta(seconds=1))  # a short day
+    cart["budgets_of"] = lambda items: {**cart["stocks_of"](items), limit: 3}
+    assert check_out() == "please pay"
+    end_of_period = limit.peek().reset_at
+    wait_until(lambda: datetime.now(UTC) >= end_of_period)
+    recipes.pass_time(minutes * 60)
+    assert (webhook(), levels(shop)) == (answer, left)
+
+
+# --- several sales ----------------------------------------------------------------------------------
+
+
+def test_each_sale_has_its_own_limit_and_older_orders_go_on(shop, cart, cart_of):
+    carts = {sale: cart_of({"tee": 4})._replace(sale=sale) for sale in ("", "spring", "summer")}
+    for sale, stored in carts.items():
+        assert cart["check_out"](f"order-{sale}", stored) == "please pay"
+        assert cart["check_out"]("one more", stored) == "the limit is 4 for each customer"
+    for event, answer, left in (("paid", "ordered", 88), ("fully refunded", "refunded", 100)):
+        for sale, stored in carts.items():
+            assert cart["on_payment"](f"order-{sale}", stored, event, f"refund-{sale}") == answer
+        assert shop.stock("tee").level() == left
+
+
+@pytest.mark.parametrize("customer", ["spring:ann", "ann:spring"])
+def test_customer_without_a_sale_does_not_use_the_limit_of_a_sale(cart, cart_of, customer):
+    assert cart["check_out"]("first", cart_of({"tee": 4}, customer=customer)) == "please pay"
+    assert cart["check_out"]("second", cart_of({"tee": 4})._replace(sale="spring")) == "please pay"
+
+
+@pytest.mark.parametrize("minutes", [1, 16])
+@pytest.mark.parametrize("ending", ["refund", "return", "change"])
+@pytest.mark.parametrize(("has_customer", "left"), [(True, (98, 99, 1, 200)), (False, (98, 99, 4, 500))])
+def test_orders_of_the_recipe_without_sales_keep_their_budgets(
+    recipes, shop, cart, cart_of, has_customer, left, ending, minutes
+):
+    """Shops have stored such orders, so never change these names."""
+    budgets = {shop.stock("tee"): 2, shop.stock("cap"): 1}
+    if has_customer:
+        budgets |= {shop.quota("items:ann", 4, per=None): 3, "credit:ann": 300}
+    assert cart["client"].reserve(budgets, "order", hold=15 * 60)
+    recipes.pass_time(minutes * 60)
+    stored = cart["CustomerCart"]("ann", ITEMS, 300) if has_customer else ITEMS
+    if ending == "change":
+        assert cart["change_cart"]("order", stored, "new", cart_of({"mug": 1})) == "mug is sold out"
+    else:
+        assert (cart["on_payment"]("order", stored, "paid"), left_for_ann(shop)) == ("ordered", left)
+    if ending == "refund":
+        assert cart["on_payment"]("order", stored, "fully refunded", "refund-1") == "refunded"
+    if ending == "return":
+        assert cart["return_order"]("order", stored, "return-1") == "ok"
+    assert left_for_ann(shop) == (100, 100, 4, 500)
+
+
+# --- a changed cart ---------------------------------------------------------------------------------
+
+CHANGED_ITEMS = {"tee": 3, "cap": 1}
+
+
+@pytest.fixture
+def change_cart(cart):
+    return lambda: cart["change_cart"]("order", ITEMS, "new", CHANGED_ITEMS)
+
+
+def test_changed_cart_gets_the_goods_and_the_old_payment_is_returned(
+    shop, cart, check_out, webhook, change_cart, rows
+):
+    check_out()
+    assert cart["check_out"]("new", CHANGED_ITEMS).endswith("is sold out")
+    assert (change_cart(), change_cart(), levels(shop)) == ("please pay", "please pay", (0, 0))
+    assert (webhook(), check_out()) == ("return the money", "cancelled")
+    assert (cart["on_paid"]("new", CHANGED_ITEMS), change_cart()) == ("ordered", "ordered")
+    assert (rows(), levels(shop)) == ({"new": "ordered"}, (0, 0))
+
+
+def test_changed_cart_gets_the_limit_and_the_credit_of_the_old_one(shop, cart, cart_of):
+    old, new = cart_of(ITEMS, 300), cart_of(CHANGED_ITEMS, 400)
+    cart["check_out"]("order", old)
+    assert cart["change_cart"]("order", old, "new", new) == "please pay"
+    assert left_for_ann(shop) == (97, 99, 0, 100)
+
+
+def test_change_of_a_paid_cart_reserves_nothing(shop, cart_of, check_out, webhook, change_cart, rows):
+    assert (check_out(), webhook()) == ("please pay", "ordered")
+    assert (change_cart(), levels(shop)) == ("the old cart is already ordered", (98, 99))
+    assert (webhook(), rows()) == ("ordered", {"order": "ordered"})
+
+
+def test_expired_cart_cannot_be_paid_after_a_change(recipes, shop, cart_of, check_out, webhook, change_cart):
+    check_out()
+    recipes.pass_time(3600)
+    assert (change_cart(), webhook(), levels(shop)) == ("please pay", "return the money", (97, 99))
+
+
+@pytest.mark.parametrize("old_order", ["refused", "cancelled", "refunded"])
+def test_cart_can_be_changed_if_its_order_has_no_goods(shop, check_out, webhook, change_cart, old_order):
+    shop.stock("cap").set(0 if old_order == "refused" else 1)
+    check_out()
+    for event in {"refused": [], "cancelled": ["abandoned"], "refunded": ["fully refunded"]}[old_order]:
+        webhook(event)
+    shop.stock("cap").set(1)
+    assert (change_cart(), levels(shop)) == ("please pay", (0, 0))
+
+
+@pytest.mark.parametrize(
+    ("call", "other_buyer", "answer"), [(1, "please pay", "is sold out"), (2, "is sold out", "please pay")]
+)
+def test_killed_change_is_repeated_and_another_buyer_can_come_between(
+    recipes, check_out, webhook, change_cart, call, other_buyer, answer
+):
+    check_out()
+    recipes.kill_after(call, change_cart)
+    assert check_out("other order").endswith(other_buyer)
+    assert change_cart().endswith(answer)
+    assert webhook() == "return the money"
 
 
 # --- the provider's refund event --------------------------------------------------------------------
