@@ -1,6 +1,6 @@
 """Each customer can send a number of mails per calendar month. An upgrade takes effect immediately.
 
-If billing periods begin on another day, pass the first day of any period: `start=date(2026, 1, 17)`.
+If billing periods begin on another day, pass the subscription's first day: `start=date(2026, 1, 17)`.
 
 Connects to REDISLOCK_URL, else to localhost:6379, where `redislock serve` starts a server.
 """

@@ -1,6 +1,7 @@
 """The recipes on pages lose neither money nor goods if they are killed or repeated."""
 
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -74,6 +75,23 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
                 recipes.run(each)
         assert client.balance("acme") == 100
         recipes.pass_time(DAY + 1)
+
+
+@pytest.mark.parametrize(
+    ("function", "first", "last"),
+    [
+        ("quarterly", "2027-01-01T00:00Z", "2027-03-31T23:59:59Z"),
+        ("quarterly", "2027-10-01T00:00Z", "2027-12-31T23:59:59Z"),
+        ("daily_from_six", "2027-01-31T06:00Z", "2027-02-01T05:59:59Z"),
+    ],
+)
+def test_period_in_the_name_has_one_allowance(recipes, client, function, first, last):
+    recipes.names["timedelta"] = timedelta
+    recipes.run(next(each for each in PAGES["metering"] if each.startswith(f"def {function}")))
+    first, last, second = datetime.fromisoformat(first), datetime.fromisoformat(last), timedelta(seconds=1)
+    quotas = [recipes.names[function]("ann", at) for at in (first - second, first, last, last + second)]
+    assert [bool(quota.acquire(quota.limit)) for quota in quotas] == [True, True, False, True]
+    assert [recipes.raw.ttl(key) for key in recipes.raw.keys("*quota*") if b":once:" not in key] == [-1] * 3
 
 
 @pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])

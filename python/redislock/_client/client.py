@@ -1094,8 +1094,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             per: the period: "minute", "hour", "day", "week", "month" or "year". Or None, which never ends. Or
                 a timedelta in whole seconds, up to 10 years: such periods are counted from midnight of
                 `start` in `tz`, or from 1970 in UTC, and ignore daylight saving time.
-            start: the first day of any period. From January 31st, the next months begin on February 28th and
-                March 31st. Default: weeks begin on Monday, months on the 1st, and years on January 1st.
+            start: the subscription's first day. From January 31st, the next months begin on February 28th and
+                March 31st. Never pass a later period's first day: it can move the periods, which gives a new
+                allowance. Default: weeks begin on Monday, months on the 1st, and years on January 1st.
             tz: the time zone in which the days begin, such as "Europe/Berlin".
             create: whether each period begins at 0 by itself, also after Redis has lost its data. If false,
                 requests are ``missing`` until `Quota.load` has created the present period. Such a quota
