@@ -400,3 +400,34 @@ def test_chosen_start_method_stays(redislock_client):
 @pytest.mark.ci
 def test_process_pools_use_the_server_of_the_fixture(run_beside):
     run_beside(POOLS).assert_outcomes(passed=5)
+
+
+POOLS_AFTER_A_CONTEXT = """
+import multiprocessing
+from concurrent.futures import ProcessPoolExecutor
+import redislock
+
+def withdraw():
+    return redislock.withdraw("alice", 3).balance
+
+def test_start_method_stays_unset_without_a_fork_server(redislock_client):
+    assert multiprocessing.get_start_method(allow_none=True) is None
+
+def test_that_starts_the_fork_server():
+    with ProcessPoolExecutor(1, multiprocessing.get_context("forkserver")) as pool:
+        assert pool.submit(abs, -1).result() == 1
+    assert multiprocessing.get_start_method(allow_none=True) is None
+
+def test_withdrawal_in_a_pool(redislock_client):
+    redislock_client.init("alice", 10)
+    with ProcessPoolExecutor(1) as pool:
+        assert pool.submit(withdraw).result() == 7
+
+def test_start_method_is_unset_again():
+    assert multiprocessing.get_start_method(allow_none=True) is None
+"""
+
+
+@pytest.mark.ci
+def test_process_pools_use_the_server_of_the_fixture_after_a_context_has_started_the_fork_server(run_beside):
+    run_beside(POOLS_AFTER_A_CONTEXT).assert_outcomes(passed=4)
