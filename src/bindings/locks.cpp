@@ -253,7 +253,17 @@ void end_locks() {
     locks::end_all();
 }
 
+// Python never calls `end_locks` while a daemon thread refers to `_LastExitFunction`, as after
+// `gc.get_objects()`. This runs when the interpreter is gone, so it must not call Python.
+void end_locks_after_python() noexcept {
+    try {
+        locks::end_all();
+    } catch (...) {  // NOLINT(bugprone-empty-catch): without memory, the locks end with their leases
+    }
+}
+
 void register_lock_functions(py::module_& m) {
+    Py_AtExit(end_locks_after_python);  // fails if it has 32 functions; ours is only a fallback
     m.def(
         "check_lock_name",
         [](const py::bytes& name) { unwrap(check_public_name(std::string_view(name), "a lock's name")); },

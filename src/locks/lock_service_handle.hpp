@@ -78,7 +78,8 @@ private:
 };
 
 /// Releases the renewed locks that end with a client, waits for that for at most one second, and ends the
-/// background thread. Call this when the process ends.
+/// background thread. Call this when the process ends. A second call does no harm, and a forked child ends
+/// only its own locks.
 void end_all();
 
 }  // namespace redislock::locks

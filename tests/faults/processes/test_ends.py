@@ -511,3 +511,35 @@ def test_exit_releases_locks_quietly_although_the_program_refers_to_all_objects(
     """
     assert programs.run(programs.python(source, server.url, user)).stderr == ""
     assert not connect(server.url).lock(user).locked()
+
+
+# As a profiler does. Python then never deletes our exit function.
+DAEMON_THREAD_WITH_ALL_OBJECTS = """
+    import gc, os, sys, threading, time, warnings, redislock
+    client, name = redislock.Client(sys.argv[1], timeout=20), sys.argv[2]
+    def keep_all_objects():
+        def keep(objects): time.sleep(600)
+        threading.Thread(target=keep, args=(gc.get_objects(),), daemon=True).start()
+    held = client.lock(name, lease=600).acquire()
+    keep_all_objects()
+"""
+
+
+@pytest.mark.ci
+def test_exit_releases_locks_although_a_daemon_thread_refers_to_all_objects(server, connect, user):
+    assert programs.run(programs.python(DAEMON_THREAD_WITH_ALL_OBJECTS, server.url, user)).stderr == ""
+    assert not connect(server.url).lock(user).locked()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("child_has_lock", [False, True])
+def test_such_an_exit_of_a_forked_child_releases_only_its_own_locks(server, user, child_has_lock):
+    fork = f"""
+    warnings.simplefilter("ignore", DeprecationWarning)  # about the other threads
+    if not (child := os.fork()):
+        own = {child_has_lock} and client.lock(name + "-child", lease=600).acquire()
+        keep_all_objects()
+        sys.exit()
+    print(os.waitpid(child, 0)[1], client.lock(name).locked(), client.lock(name + "-child").locked())
+    """
+    assert programs.run_python(DAEMON_THREAD_WITH_ALL_OBJECTS + fork, server.url, user) == "0 True False\n"
