@@ -146,6 +146,33 @@ def test_exit_functions_of_a_spawned_child_can_use_its_locks(run_job):
     assert run_job("spawn", "process", "use_at_exit") == ("used", [])
 
 
+PARENT_THAT_ENDS_FIRST = """
+import multiprocessing, sys, redislock
+url, name, last_step = sys.argv[1:]
+
+def child():
+    wait = 20 if last_step == "release" else 1
+    print(bool(redislock.Client(url, timeout=20).try_lock(name, wait=wait)))
+
+if __name__ == "__main__":
+    held = redislock.Client(url, timeout=20).lock(name).acquire()
+    multiprocessing.get_context("spawn").Process(target=child).start()
+    if last_step == "release":
+        held.release()
+"""
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("last_step", "child_gets_lock"), [("release", "True"), ("exit", "False")])
+def test_parent_waits_for_its_child_before_the_exit_releases_locks(
+    server, user, tmp_path, last_step, child_gets_lock
+):
+    program = tmp_path / "program.py"
+    program.write_text(PARENT_THAT_ENDS_FIRST)
+    done = programs.run([sys.executable, program, server.url, user, last_step])
+    assert done.stdout.strip() == child_gets_lock
+
+
 def test_child_removes_its_temporary_server(run_job):
     folder, _ = run_job("fork", "process", "start_server")
     assert folder
