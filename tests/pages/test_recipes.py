@@ -1,7 +1,7 @@
 """The recipes on pages lose neither money nor goods if they are killed or repeated."""
 
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -77,21 +77,40 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
         recipes.pass_time(DAY + 1)
 
 
+@pytest.fixture
+def period_quota(recipes, client):
+    """Provide a function that returns Ann's quota from one of the functions with the period in the name."""
+    recipes.names["timedelta"] = timedelta
+    for statement in section("docs/how-to/metering.md", "For quarters", "### A quota first"):
+        recipes.run(statement)
+    return lambda function, at: recipes.names[function]("ann", at)
+
+
 @pytest.mark.parametrize(
     ("function", "first", "last"),
     [
-        ("quarterly", "2027-01-01T00:00Z", "2027-03-31T23:59:59Z"),
-        ("quarterly", "2027-10-01T00:00Z", "2027-12-31T23:59:59Z"),
-        ("daily_from_six", "2027-01-31T06:00Z", "2027-02-01T05:59:59Z"),
+        ("quarterly", "2027-01-01T00:00+01", "2027-03-31T23:59:59+02"),
+        ("quarterly", "2027-10-01T00:00+02", "2027-12-31T23:59:59+01"),
+        ("daily_from_six", "2027-01-31T06:00+01", "2027-02-01T05:59:59+01"),
+        ("daily_from_six", "2027-03-27T06:00+01", "2027-03-28T05:59:59+02"),  # summer time begins
     ],
 )
-def test_period_in_the_name_has_one_allowance(recipes, client, function, first, last):
-    recipes.names["timedelta"] = timedelta
-    recipes.run(next(each for each in PAGES["metering"] if each.startswith(f"def {function}")))
+def test_period_in_the_name_has_one_allowance(recipes, period_quota, function, first, last):
     first, last, second = datetime.fromisoformat(first), datetime.fromisoformat(last), timedelta(seconds=1)
-    quotas = [recipes.names[function]("ann", at) for at in (first - second, first, last, last + second)]
+    quotas = [period_quota(function, at) for at in (first - second, first, last, last + second)]
     assert [bool(quota.acquire(quota.limit)) for quota in quotas] == [True, True, False, True]
     assert [recipes.raw.ttl(key) for key in recipes.raw.keys("*quota*") if b":once:" not in key] == [-1] * 3
+
+
+@pytest.mark.parametrize(
+    ("function", "at"), [("quarterly", "2027-01-01T00:30+01"), ("daily_from_six", "2027-02-01T06:30+01")]
+)
+def test_period_in_the_name_is_the_same_if_the_database_returns_utc(client, period_quota, function, at):
+    at = datetime.fromisoformat(at)
+    assert client.reserve(period_quota(function, at), 100, "request")
+    stored = period_quota(function, at.astimezone(UTC))
+    assert client.reserve(stored, 100, "request").replayed
+    assert client.confirm(stored, "request")
 
 
 @pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])
