@@ -3,6 +3,10 @@
 // A master that did not run for a while does not know at first that a replica has replaced it. An event loop
 // that was idle meanwhile does not know of the failover either. This loop would send changes to the old
 // master, which acknowledges and then discards them. So event loops tell each other of failovers.
+//
+// A loop reports that a master has lost its slots to one of its replicas, even one that the loop did not know
+// (`was_unlisted_replica` and `choose_reports` in cluster_map.cpp). Each loop reads the new reports before it
+// sends a request, and report_rules.hpp decides which of them count.
 #pragma once
 
 #include <cstdint>

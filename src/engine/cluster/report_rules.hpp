@@ -8,6 +8,7 @@
 namespace redislock::engine {
 
 /// The master whose slots pass to the reported successor. `no_node` if the report must be ignored.
+/// Looks for it by the old master's id, then by its address, and then by the reported slot.
 node_number find_replaced_master(const cluster_view& view, const failover& reported);
 
 }  // namespace redislock::engine

@@ -35,9 +35,9 @@ bool misses_epoch(const cluster_view& view, const node_answer& answer, const std
     if (answer.find(owner_id) != nullptr) return answer.epoch_of(owner_id) < owner_epoch;
     // The answer omits the owner. A node that was cut off may never have met the owner.
     if (brings_back_former_master(view, answer, claimant)) return true;
-    // Otherwise, if the last accepted answer lists the answering node, this node has forgotten the owner, so
-    // its answer counts. But a member that is no longer listed may be a former master, which has never met
-    // the owner.
+    // Otherwise, if the last accepted answer lists the answering node, this node has forgotten the owner, as
+    // after a lost shard, so its answer counts. But a member that is no longer listed may be a former master,
+    // which has never met the owner.
     const auto lists_source = [&](const known_node& node) {
         return std::ranges::contains(node.listed_ids, answer.source_id);
     };
