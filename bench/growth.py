@@ -98,40 +98,28 @@ def measure(sizes: tuple[int, int], rounds: int, seconds: float) -> dict[str, An
     return medians
 
 
-def _span(calls: tuple[list[float], ...]) -> str:
-    milliseconds = [statistics.median(medians) / 1000 for medians in calls]
-    return " to ".join(dict.fromkeys(map(two_digits, (min(milliseconds), max(milliseconds))))) + " ms"
+def _show(medians: list[float]) -> str:
+    return f"{two_digits(statistics.median(medians) / 1000)} ms"
 
 
-def _rows(calls: dict[str, Any]) -> Iterator[str]:
-    """Yield a row for the calls that tie, one for those that differ a little, and one for each that grows."""
-
-    def row(names: list[str], template: str) -> str:
-        few, many = map(_span, zip(*(calls[name] for name in names), strict=True))
-        return f"{', '.join(names)} | {few} | {template.format(many)}"
-
-    tied, similar, growing = [], [], []
-    for name, (few, many) in calls.items():
-        if tie(few, many):
-            tied.append(name)
-        elif statistics.median(many) > OWN_ROW_ABOVE * statistics.median(few):
-            growing.append(name)
-        else:
-            similar.append(name)
-    if tied:
-        yield row(tied, "{} (tie)")
-    if similar:
-        yield row(similar, "{}")
-    yield from (row([name], "{}") for name in growing)
+def _grows(few: list[float], many: list[float]) -> bool:
+    return not tie(few, many) and statistics.median(many) > OWN_ROW_ABOVE * statistics.median(few)
 
 
 def render(page: str, result: dict[str, Any]) -> str:
     """Return the page with the table of this result."""
-    lines = ["| beside | calls | {:,} | {:,} |".format(*result["sizes"]), "| --- | --- | ---: | ---: |"]
+    lines = ["| beside | call | {:,} | {:,} |".format(*result["sizes"]), "| --- | --- | ---: | ---: |"]
+    others = []
     for group, calls in result["microseconds"].items():
-        lines += (f"| {group} | {row} |" for row in _rows(calls))
+        for name, (few, many) in calls.items():
+            if _grows(few, many):
+                lines.append(f"| {group} | {name} | {_show(few)} | {_show(many)} |")
+            else:
+                others.append((name, many))
+    name, many = max(others, key=lambda call: statistics.median(call[1]))
+    summary = f"The slowest of the other {len(others)} calls, {name}, takes {_show(many)}."
     conditions = "Commit {commit}: {conditions}. Medians of {rounds} rounds of {seconds:g} s."
-    lines += ["", conditions.format(**result), ""]
+    lines += ["", summary, "", conditions.format(**result), ""]
     return re.sub(r"(?s)(?<=<!-- growth -->\n).*(?=<!-- growth end -->)", "\n".join(lines), page)
 
 

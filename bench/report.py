@@ -3,11 +3,12 @@
 The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<!-- bench end -->`.
 
 - With one figure, each benchmark is a row, and each client of the largest benchmark is a column. If calls
-  of a strategy gave up, its cell also has their share.
+  of a strategy gave up, its rate also shows their share.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
   `asyncio/redislock` selects one client of a benchmark. `asyncio/` gives this layout to one figure, too.
-- With the word `conditions` instead of figures, the text says how the benchmarks were measured. `machine`
-  omits the versions of the clients. `variation` says how much the rounds of all benchmarks have varied.
+- With the word `conditions` instead of figures, the text says how the benchmarks were measured.
+  `differences` says only what differs from the first benchmark. `variation` says how much the rounds of all
+  benchmarks have varied.
 
 A cell shows the median of the rounds. All benchmarks of a table must belong to one group, whose results must
 come from one commit.
@@ -28,6 +29,7 @@ from bench.rows import GROUPS, OF_STRATEGIES, ROWS
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
+_PARTS: Final = re.compile(r"[:;.] |, (?!\d{4}-)")  # of the conditions; the date belongs to the commit
 
 
 def _figures_of(runs: list[Sample]) -> list[str]:
@@ -148,6 +150,13 @@ def _conditions(results: list[dict[str, Any]]) -> str:
     )
 
 
+def _differences(usual: dict[str, Any], other: dict[str, Any]) -> str:
+    """Return those conditions of a result that the usual one does not have."""
+    known, parts = (_PARTS.split(_conditions([each]).removesuffix(".")) for each in (usual, other))
+    differing = [f"{part}." for part in parts if part not in known]
+    return " ".join(["Conditions:", *differing]) if differing else ""
+
+
 def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
     if figures == ["variation"]:
@@ -158,8 +167,8 @@ def table(figures: list[str], names: list[str]) -> str:
         sys.exit(f"there are no results of {', '.join(missing)}; measure their group with --save")
     if figures == ["conditions"]:
         return _conditions([results[name] for name in names])
-    if figures == ["machine"]:
-        return re.sub(r"; Python .*", ".", _conditions([results[name] for name in names]))
+    if figures == ["differences"]:
+        return _differences(*(results[name] for name in names))
     if not any(group.keys() >= set(benchmarks) for group in GROUPS.values()):
         sys.exit(f"{', '.join(benchmarks)} do not take turns; put them into one group or separate tables")
     titles, rows = [FIGURES[figure].title for figure in figures], {}
@@ -167,7 +176,8 @@ def table(figures: list[str], names: list[str]) -> str:
         columns = max((list(results[name]["clients"]) for name in names), key=len)
         for name in names:
             clients = results[name]["clients"]
-            cells = [_Cell(figures[0], clients.get(column, {}), name in OF_STRATEGIES) for column in columns]
+            shows_gave_up = name in OF_STRATEGIES and figures == ["rate"]
+            cells = [_Cell(figures[0], clients.get(column, {}), shows_gave_up) for column in columns]
             rows[ROWS[name].title] = cells
         return _markdown([*titles, *columns], rows)
     for name in names:

@@ -193,20 +193,25 @@ def test_saved_results_appear_in_pages(report):
         report.render(page.format("rate", "old"))
 
 
-def test_machine_is_named_without_the_versions_of_the_clients(report):
-    report.save("sync", "abc", "today: a server; a CPU, 2 cores; Python 3.11.2, redis 8. Medians.", {})
-    assert report.table(["machine"], ["sync"]) == "Commit abc, today: a server; a CPU, 2 cores."
+def test_only_the_conditions_that_differ_are_repeated(report):
+    conditions = "2027-01-09: a server; a CPU, 2 cores; Python 3.11.2, redis 8. Medians of 5 rounds."
+    report.save("sync", "abc", conditions, {})
+    report.save("open", "def", conditions.replace("2 cores", "4 cores").replace("5 rounds", "3 rounds"), {})
+    differences = "Conditions: Commit def, 2027-01-09. 4 cores. Medians of 3 rounds."
+    assert report.table(["differences"], ["sync", "open"]) == differences
 
 
 def test_the_page_shows_each_benchmark_and_names_the_commit_of_its_group(bench):
     page = BENCHMARKS.read_text(encoding="utf-8")
     shown, described = set(), set()
     for figures, names in re.findall(r"<!-- bench: (\S+) (.+) -->", page):
-        (described if figures in ("conditions", "machine") else shown).update(
+        (described if figures in ("conditions", "differences") else shown).update(
             re.findall(r"(?<!\S)[\w.-]+", names)
         )
-    assert shown == set(bench("rows").ROWS)
-    assert [name for name, group in bench("rows").GROUPS.items() if described.isdisjoint(group)] == []
+    groups = dict(bench("rows").GROUPS)
+    del groups["hardening"]  # only for contributors
+    assert shown == {name for group in groups.values() for name in group}
+    assert [name for name, group in groups.items() if described.isdisjoint(group)] == []
 
 
 def test_a_client_that_only_a_later_row_has_gets_a_column(report):
@@ -275,9 +280,9 @@ def test_a_call_that_ties_is_not_shown_as_growing(bench):
         "<!-- growth -->\n<!-- growth end -->", {**result, "microseconds": {"keys": calls}}
     )
     assert page.splitlines()[3:6] == [
-        "| keys | noisy | 0.1 ms | 0.25 ms (tie) |",
-        "| keys | near | 0.1 ms | 0.15 ms |",
         "| keys | slow | 0.1 ms | 12 ms |",
+        "",
+        "The slowest of the other 2 calls, noisy, takes 0.25 ms.",
     ]
 
 
@@ -349,7 +354,7 @@ def test_the_table_of_growth_shows_the_saved_result(bench):
     growth = bench("growth")
     saved = json.loads(growth.RESULT.read_text(encoding="utf-8"))
     table = growth.render("<!-- growth -->\n<!-- growth end -->", saved)
-    assert "`withdraw`" in table
+    assert "`reservations`" in table
     assert table in growth.PAGE.read_text(encoding="utf-8")
 
 
