@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime
 
 import pytest
-from shared.examples.doc_snippets import last_snippet
+from shared.examples.import_time_clients import block_of
 from shared.locust.locust_runs import LOCUSTFILES, buyer, in_one_and_two_processes, needs_locust, run_locust
 from shared.locust.locust_site import wait_until
 from shared.processes import fork_server
@@ -272,7 +272,7 @@ def test_listener_of_the_guide(run_task, latency, status, code, processes):
             self.environment.stats.log_request("redislock", name, {latency or 1}, 0)
         time.sleep(0.05)
     """
-    more = last_snippet("locust-reports.md")
+    more = block_of("how-to/locust.md", "# targets.py")
     run = run_task(task, *processes, accounts={}, more=more, users=2, code=code)
     assert run.log.count("missed a target: ResultRow(request='buy'") == code
 
