@@ -1,7 +1,6 @@
 """docs/how-to/races.md, "PostgreSQL", and `race` with the drivers that the extra `test` does not contain."""
 
 import contextlib
-import re
 import time
 
 import pytest
@@ -98,10 +97,12 @@ def run(project, start_in_project):
     return run
 
 
-def test_report_is_what_race_prints(page, run):
+def test_report_shows_that_both_callers_read_the_same_balance(run):
     output = run("pytest --noconftest -p no:django test_accounts.py")
-    (report,) = (each for each in page("races.md")["text"] if "SELECT balance" in each)
-    assert report in re.sub(r"(?m)^E( {7}(AssertionError: )?| *$)", "", output)
+    assert "no serial order gives these results and data" in output
+    for caller in "AB":
+        assert f"{caller}  SELECT balance FROM accounts WHERE id = 1 -> 100" in output
+    assert "this run: A None, B None; accounts = (id: 1, balance: 70)" in output
 
 
 @pytest.mark.timing

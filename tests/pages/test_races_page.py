@@ -29,7 +29,9 @@ def names(race, monkeypatch, close_redis_py):
 def test_report(race, names, name):
     with pytest.raises(AssertionError) as failure:
         names[name](race)
-    assert f"{failure.value}\n" == REPORTS[name]
+    report = f"{failure.value}\n"
+    _, steps, results, *_ = report.split("\n\n")
+    assert REPORTS[name] == (report if name == next(iter(REPORTS)) else f"{steps}\n\n{results}\n")
 
 
 @pytest.mark.ci

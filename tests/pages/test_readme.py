@@ -31,6 +31,7 @@ TOP = Path(__file__).parents[2]
 README = (TOP / "README.md").read_text(encoding="utf-8")
 USAGE = (TOP / "docs" / "how-to" / "usage.md").read_text(encoding="utf-8")
 STOCK = (TOP / "docs" / "how-to" / "stock.md").read_text(encoding="utf-8")
+SCENARIOS = (TOP / "docs" / "how-to" / "scenarios.md").read_text(encoding="utf-8")
 GUARANTEES = (TOP / "docs" / "reference" / "guarantees.md").read_text(encoding="utf-8")
 SERVERS = (TOP / "docs" / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 CHANGES = (TOP / "docs" / "how-to" / "changes.md").read_text(encoding="utf-8")
@@ -59,6 +60,8 @@ def blocks(text, language):
 
 SNIPPETS = dict(blocks(USAGE + STOCK, "python"))
 COMMANDS = dict(blocks(USAGE, "sh"))
+RACES = re.findall(r"(?m)^redislock \S+ --strategy (?:lua|naive) +#.*$", SCENARIOS)
+assert RACES  # pytest would skip a test without parameters
 
 
 @pytest.fixture
@@ -137,7 +140,7 @@ def test_tables_show_the_saved_results(monkeypatch):
         assert report.render(text) == text, f"run python -m bench --render, which changes {page.name}"
 
 
-# --- usage.md and stock.md ------------------------------------------------------------------------
+# --- usage.md, stock.md and scenarios.md ----------------------------------------------------------
 
 
 def test_every_other_program_is_tested():
@@ -184,9 +187,7 @@ def test_shell_commands_work_twice(server):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(
-    "line", COMMANDS["Watch a race"].splitlines(), ids=lambda line: " ".join(line.split()[1:4])
-)
+@pytest.mark.parametrize("line", RACES, ids=lambda line: " ".join(line.split()[1:4]))
 def test_scenarios_show_a_race(line):
     """`naive` loses nothing if its callers happen not to overlap."""
     command, _, result = line.partition("# ")

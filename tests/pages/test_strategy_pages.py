@@ -8,5 +8,5 @@ TOP = Path(__file__).parents[2]
 
 
 def test_every_sql_strategy_is_listed():
-    page = (TOP / "docs" / "how-to" / "sql.md").read_text(encoding="utf-8")
-    assert all(f"| `{name}` |" in page for name in sql.STRATEGIES)
+    page = (TOP / "docs" / "explanation" / "strategies" / "README.md").read_text(encoding="utf-8")
+    assert all(f"| [{name}](" in page for name in sql.STRATEGIES)
