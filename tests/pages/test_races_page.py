@@ -15,6 +15,32 @@ CORRECT = [name for name in re.findall(r"^def (test_\w+)", CODE, re.MULTILINE) i
 assert REPORTS  # pytest would skip a test without parameters
 assert CORRECT
 
+# The page omits the first line and the end of these reports.
+HEADING = "no serial order gives these results and data"
+ENDS = {
+    "test_lock": """\
+A was paused at step 3 until its lock had expired, and then continued.
+What usually prevents this: a script that writes only if the caller still holds the lock, or a fencing token.
+To switch this fault off, pass faults=['lost_reply', 'crash'].
+
+Repeat it with order="AAAA~BBBBBAA"
+""",
+    "test_script": """\
+The reply to step 1 was lost, and the client sent the command again.
+What usually prevents this: an idempotency key that is stored in the same script or transaction as the change.
+To switch this fault off, pass faults=['crash', 'pause'].
+
+Repeat it with order="AA?ABB"
+""",
+    "test_repeated_webhook": """\
+A crashed at step 2, and could not finish or clean up.
+What usually prevents this: steps that are each safe to repeat, and a repetition that runs all of them.
+To switch this fault off, pass faults=['lost_reply', 'pause'].
+
+Repeat it with order="AAA!BB"
+""",
+}
+
 
 @pytest.fixture
 def names(race, monkeypatch, close_redis_py):
@@ -29,9 +55,8 @@ def names(race, monkeypatch, close_redis_py):
 def test_report(race, names, name):
     with pytest.raises(AssertionError) as failure:
         names[name](race)
-    report = f"{failure.value}\n"
-    _, steps, results, *_ = report.split("\n\n")
-    assert REPORTS[name] == (report if name == next(iter(REPORTS)) else f"{steps}\n\n{results}\n")
+    expected = f"{HEADING}\n\n{REPORTS[name]}\n{ENDS[name]}" if name in ENDS else REPORTS[name]
+    assert f"{failure.value}\n" == expected
 
 
 @pytest.mark.ci
