@@ -1,4 +1,4 @@
--- What the scripts for reservations and refunds share. protocols.md has a table of the states that a record can have.
+-- What the scripts for reservations and refunds share. protocols.md explains the states that a record can have.
 
 -- 'AMOUNT ID'. The record of a tuple is at its last account, so the others name it: 'AMOUNT@LAST ID'.
 local function member_of(request, budget, account, amount)
