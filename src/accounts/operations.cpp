@@ -26,15 +26,20 @@ engine::execute_wait read_entries(engine::context& ctx, const std::string& key, 
     return ctx.execute(engine::resend::read, "LRANGE", key, 0, limit - 1);
 }
 
+// The ACL may allow only reads, or the server may have renamed EVAL.
+bool forbids_scripts(const error& failure) {
+    return failure.code == errc::no_permission || failure.code == errc::server_refused;
+}
+
 // A reply that is too large would close the connection, which other calls share. The script does not return
-// the entries itself, because Lua would need seconds for so many similar texts on Redis 6.2.
+// the entries itself, because Lua would need seconds for so many similar texts on Redis 6.2. So changes
+// between the two requests can still take the reply beyond the limit.
 engine::task<result<wire::reply>> read_many_entries(engine::context& ctx, const std::string& key,
                                                     std::uint32_t limit) {
     const std::vector keys{key};
     const auto fitting = co_await ctx.execute_script(engine::resend::read, scripts::measure_history, keys,
                                                      limit, max_reply_size);
-    // A user that may only read cannot run scripts.
-    if (!fitting && fitting.error().code != errc::no_permission) co_return fitting.error();
+    if (!fitting && !forbids_scripts(fitting.error())) co_return fitting.error();
     if (fitting && fitting->integer >= 0) {
         co_return error{errc::protocol, std::format("the history in '{}' does not fit into one reply of {} "
                                                     "MiB; pass a limit of at most {} entries",

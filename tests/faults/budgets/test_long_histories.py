@@ -1,6 +1,7 @@
 """A history is about as large as the largest reply."""
 
 import pytest
+import redis
 from shared.timing.waiting import in_background
 
 import redislock
@@ -50,6 +51,14 @@ def test_user_without_scripts_reads_a_long_history(client, own_raw):
     fitting = fill_history(client, own_raw)
     own_raw.execute_command("ACL SETUSER default -eval -evalsha")
     assert len(client.history("alice")) == fitting
+
+
+def test_server_without_scripts_sends_a_long_history(start_server, connect):
+    server = start_server(config={"rename-command": ['eval ""', 'evalsha ""']})
+    client = connect(server.url, timeout=60)
+    with redis.Redis.from_url(server.url) as raw:
+        raw.rpush(client.keys("alice")["history"], *["-1 5 1800000000000 lua"] * 40_000)
+    assert len(client.history("alice", LIMIT)) == 40_000
 
 
 def test_short_history_needs_no_script_whatever_the_limit(client, own_raw):
