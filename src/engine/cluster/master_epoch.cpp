@@ -1,28 +1,38 @@
 #include "engine/cluster/master_epoch.hpp"
 
+#include <utility>
+
 namespace redislock::engine {
 
 bool master_epoch::refutes(const named_master& named, node_number master, nanos now) const noexcept {
-    const bool is_valid = master != no_node && master == confirmed_ && now - confirmed_at_ < valid_for;
-    if (!is_valid || !named.epoch) return false;
+    if (master != master_ || now >= valid_until_ || !named.epoch) return false;
     // An announcement has no epoch, but each failover raises the epoch.
-    return confirmed_ == answered_ ? *named.epoch < answered_epoch_ : *named.epoch <= answered_epoch_;
+    const bool is_announced = master_ != last_answer_.node;
+    return is_announced ? named.epoch <= last_answer_.epoch : named.epoch < last_answer_.epoch;
 }
 
-void master_epoch::on_answer(const named_master& named, nanos now) noexcept {
+void master_epoch::note_epoch_of(const std::string& sentinel, std::optional<std::int64_t> epoch) {
+    if (!epoch) return;
+    const bool has_lost_state = *epoch < std::exchange(epochs_[sentinel], *epoch);
+    if (has_lost_state) forget();
+}
+
+void master_epoch::confirm(const named_master& named, nanos now) noexcept {
     if (!named.epoch || refutes(named, named.node, now)) return;
-    answered_ = confirmed_ = named.node;
-    answered_epoch_ = *named.epoch;
-    confirmed_at_ = now;
+    last_answer_ = named;
+    master_ = named.node;
+    valid_until_ = now + valid_for;
 }
 
-void master_epoch::on_completed_failover(node_number successor, nanos now) noexcept {
-    confirmed_ = successor;
-    confirmed_at_ = now;
+// If another master was replaced, the announcement may be older than the last answer.
+void master_epoch::on_completed_failover(node_number old_master, node_number successor, nanos now) noexcept {
+    if (old_master != master_) return;
+    master_ = successor;
+    valid_until_ = now + valid_for;
 }
 
 void master_epoch::on_planned_failover(node_number successor) noexcept {
-    if (successor != confirmed_) forget();
+    if (successor != master_) forget();
 }
 
 }  // namespace redislock::engine

@@ -1,11 +1,13 @@
 // Remembers the epoch of the master behind Sentinels, so that the client can recognize an older answer.
 //
-// A Sentinel that was cut off together with a former master still names this master. The epoch counts only
-// for a limited time, because new Sentinels begin with the epoch 0.
+// A Sentinel that was cut off together with a former master still names this master. But new Sentinels have a
+// lower epoch, too. So the epoch counts only for a limited time, and not after a Sentinel has lost its state.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
+#include <string>
 
 #include "engine/cluster/address_book.hpp"
 #include "types/clock.hpp"
@@ -27,20 +29,22 @@ public:
     /// Whether `master` has a valid epoch, and `named` is older.
     bool refutes(const named_master& named, node_number master, nanos now) const noexcept;
 
+    /// Call this for each answer, whether the client follows it or not.
+    void note_epoch_of(const std::string& sentinel, std::optional<std::int64_t> epoch);
     /// The client follows this answer.
-    void on_answer(const named_master& named, nanos now) noexcept;
+    void confirm(const named_master& named, nanos now) noexcept;
     /// A Sentinel has announced that `successor` is the master now.
-    void on_completed_failover(node_number successor, nanos now) noexcept;
+    void on_completed_failover(node_number old_master, node_number successor, nanos now) noexcept;
     /// A Sentinel has announced that `successor` will be the master. This failover may not happen.
     void on_planned_failover(node_number successor) noexcept;
     /// No epoch is valid until the next answer or completed failover.
-    void forget() noexcept { confirmed_ = no_node; }
+    void forget() noexcept { valid_until_ = 0; }
 
 private:
-    node_number answered_ = no_node;  // the master in the last answer that had an epoch
-    std::int64_t answered_epoch_ = 0;
-    node_number confirmed_ = no_node;  // the master in this answer, or in a later announcement
-    nanos confirmed_at_ = 0;
+    named_master last_answer_;      // of those that had an epoch, and that the client has followed
+    node_number master_ = no_node;  // that of `last_answer_`, or an announced successor
+    nanos valid_until_ = 0;
+    std::map<std::string, std::int64_t> epochs_;  // the last one of each Sentinel
 };
 
 }  // namespace redislock::engine

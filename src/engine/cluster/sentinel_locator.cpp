@@ -121,6 +121,7 @@ void sentinel_locator::use_newest_answer() {
     const sentinel_answer* newest = &answers.front();
     for (const auto& answer : answers) {
         sentinels_.add_missing(answer);
+        epoch_.note_epoch_of(answer.source->name(), answer.service.epoch);
         if (answer.service.is_newer_than(newest->service)) newest = &answer;
     }
     const bool has_changed = follow(*newest);
@@ -145,8 +146,8 @@ bool sentinel_locator::follow(const sentinel_answer& answer) {
         refuse(answer, master.node);
         return false;
     }
-    has_logged_refusal_ = false;
-    epoch_.on_answer(master, loop_.now());
+    refusal_ = refusal_step::none;
+    epoch_.confirm(master, loop_.now());
     std::vector<node_number> replicas;
     replicas.reserve(answer.service.replicas.size());
     for (const auto& address : answer.service.replicas) replicas.push_back(nodes_.named_by(source, address));
@@ -165,10 +166,19 @@ bool sentinel_locator::is_former_master(const named_master& named) {
            loop_.now() < nodes_[master_].endpoint().unreachable_at;
 }
 
-// The rounds continue, because nothing else shows when the refusal must end.
+// The rounds continue, because nothing else shows when the refusal must end. The liveness check shows the
+// next round whether the master answers, even if the client makes no calls.
 void sentinel_locator::refuse(const sentinel_answer& answer, node_number former_master) {
     asks_again_ = true;
-    if (std::exchange(has_logged_refusal_, true)) return;
+    endpoint& master = nodes_[master_].endpoint();
+    const bool has_answered = master.unreachable_at == never;
+    master.start_liveness_check();
+    if (refusal_ == refusal_step::none) {
+        refusal_ = refusal_step::checking;
+        shorten_pauses();
+        return;
+    }
+    if (!has_answered || std::exchange(refusal_, refusal_step::logged) == refusal_step::logged) return;
     loop_.log(
         log_level::warning,
         std::format("the Sentinel at {} names the master {}, but seems to have missed a failover: keeping "
@@ -193,7 +203,7 @@ bool sentinel_locator::switch_master(const named_master& successor, std::vector<
         change.failovers.push_back({.old_master = old_master_,
                                     .successor = master_,
                                     .tells_other_loops = !checks_master_,
-                                    .nodes = {.answers_epoch = successor.epoch}});
+                                    .nodes = {.sentinel_epoch = successor.epoch}});
         change.distrusted.push_back(old_master_);
     }
     owner_.apply(change);
@@ -203,10 +213,10 @@ bool sentinel_locator::switch_master(const named_master& successor, std::vector<
 void sentinel_locator::on_reported_failover(const failover& reported) {
     if (master_ == no_node || nodes_.addresses()[master_].address != reported.old_master) return;
     const named_master successor{.node = nodes_.addresses().expect(reported.successor),
-                                 .epoch = reported.nodes.answers_epoch};
+                                 .epoch = reported.nodes.sentinel_epoch};
     nodes_.update();
     if (is_former_master(successor)) return;
-    epoch_.on_answer(successor, reported.noticed_at);
+    epoch_.confirm(successor, reported.noticed_at);
     if (successor.node != master_) switch_master(successor);
     failed_over_at_ = reported.noticed_at;
 }
@@ -226,15 +236,16 @@ void sentinel_locator::on_message(std::string_view payload) {
     const auto message = wire::parse_failover(payload);
     if (!message || message->service != service_) return;
     const endpoint& source = sentinels_.first();
+    const node_number old_master = nodes_.named_by(source, message->old_master);
     const node_number successor = nodes_.named_by(source, message->successor);
-    if (message->is_complete) epoch_.on_completed_failover(successor, loop_.now());
+    if (message->is_complete) epoch_.on_completed_failover(old_master, successor, loop_.now());
     else epoch_.on_planned_failover(successor);
     if (loop_.was_idle()) {
         begin_check();
         return;
     }
     checks_master_ = false;  // the answers to the check may be older than this
-    if (master_ == no_node) switch_master({.node = nodes_.named_by(source, message->old_master)});
+    if (master_ == no_node) switch_master({.node = old_master});
     if (successor != master_) switch_master({.node = successor});
     owner_.send_waiting();
 }

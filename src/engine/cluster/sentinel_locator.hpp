@@ -5,6 +5,7 @@
 // this master answers (master_epoch.hpp).
 #pragma once
 
+#include <cstdint>
 #include <span>
 #include <string>
 #include <vector>
@@ -39,6 +40,8 @@ public:
     void on_reported_failover(const failover& reported) override;
 
 private:
+    enum class refusal_step : std::uint8_t { none, checking, logged };
+
     // The questions
     void on_timer() override;
     void ask_all();
@@ -70,7 +73,7 @@ private:
     node_number old_master_ = no_node;   // the one before `master_`
     nanos failed_over_at_ = long_ago;
     master_epoch epoch_;
-    bool has_logged_refusal_ = false;  // since the client has last followed an answer
+    refusal_step refusal_ = refusal_step::none;  // since the client has last followed an answer
     // A check: after an announcement that may be old, requests wait until the Sentinels have answered.
     bool checks_master_ = false;
 };

@@ -10,10 +10,8 @@ constexpr nanos max_attempt_delay = 250 * millisecond;
 
 }  // namespace
 
-connector::attempt::attempt(connector& parent, std::unique_ptr<wire::transport> transport,
-                            const std::string& address)
+connector::attempt::attempt(connector& parent, std::unique_ptr<wire::transport> transport)
     : parent_(parent),
-      address_(address),
       transport_(std::move(transport)),
       token_(parent.loop_.poller().add(transport_->fd(), *this, true)) {}
 
@@ -38,13 +36,12 @@ void connector::stop() noexcept {
 
 void connector::try_next_address() {
     cancel_timer();
-    const std::string& address = addresses_[next_address_++];
-    auto opened = wire::transport::open(endpoint_.settings, address);
+    auto opened = wire::transport::open(endpoint_.settings, addresses_[next_address_++]);
     if (!opened) {
         on_failure(opened.error());
         return;
     }
-    attempts_.push_back(std::make_unique<attempt>(*this, std::move(*opened), address));
+    attempts_.push_back(std::make_unique<attempt>(*this, std::move(*opened)));
     if (next_address_ == addresses_.size()) return;
     // All attempts begin in the first half of the timeout.
     const nanos share = endpoint_.settings.effective_connect_timeout() / 2 / std::ssize(addresses_);
@@ -53,7 +50,6 @@ void connector::try_next_address() {
 
 void connector::finish(attempt& ended) {
     auto transport = ended.take_transport();
-    const std::string& address = ended.address();
     std::erase_if(attempts_, [&](const auto& running) { return running.get() == &ended; });
     const auto connected = transport->established(endpoint_.settings, endpoint_.tls.get());
     if (!connected) {
@@ -61,7 +57,7 @@ void connector::finish(attempt& ended) {
         return;
     }
     stop();
-    owner_.on_connected(std::move(transport), address);
+    owner_.on_connected(std::move(transport));
 }
 
 void connector::on_failure(const error& reason) {

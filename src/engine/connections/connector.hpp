@@ -4,7 +4,6 @@
 #pragma once
 
 #include <memory>
-#include <string>
 #include <vector>
 
 #include "engine/connections/endpoint.hpp"
@@ -17,7 +16,7 @@ namespace redislock::engine {
 
 class connector_owner {
 public:
-    virtual void on_connected(std::unique_ptr<wire::transport> transport, const std::string& address) = 0;
+    virtual void on_connected(std::unique_ptr<wire::transport> transport) = 0;
     /// One address has failed. `is_last`: no other attempt runs or follows.
     virtual void on_address_failed(const error& reason, bool is_last) = 0;
 
@@ -38,17 +37,15 @@ public:
 private:
     class attempt final : public pollable {
     public:
-        attempt(connector& parent, std::unique_ptr<wire::transport> transport, const std::string& address);
+        attempt(connector& parent, std::unique_ptr<wire::transport> transport);
         attempt(const attempt&) = delete;
         attempt& operator=(const attempt&) = delete;
         ~attempt() override { take_transport(); }
         std::unique_ptr<wire::transport> take_transport() noexcept;
-        const std::string& address() const noexcept { return address_; }
         void on_event(bool readable, bool writable) override;
 
     private:
         connector& parent_;
-        const std::string& address_;  // in `addresses_` of the parent
         std::unique_ptr<wire::transport> transport_;
         poller::token token_;
     };

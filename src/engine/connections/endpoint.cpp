@@ -7,7 +7,7 @@
 namespace redislock::engine {
 
 bool endpoint::seems_unusable(const error& reason) const noexcept {
-    return !ever_connected && !has_other_address && (!wire::is_full(reason.message) || open.empty());
+    return !ever_connected && (!wire::is_full(reason.message) || open.empty());
 }
 
 result<endpoint> make_endpoint(wire::options settings, std::shared_ptr<engine::outage> outage) {

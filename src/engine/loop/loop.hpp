@@ -72,7 +72,6 @@ public:
     /// Counts the lost connections that carried changes, and that the server may not have closed. Their
     /// requests can still arrive at the server.
     std::uint64_t unkilled_connections = 0;
-    bool has_connected = false;  ///< whether any connection of this loop has completed its handshake
     /// With `fail_fast`: the number of servers to which the loop keeps trying to connect.
     int reconnecting = 0;
     /// With `fail_fast`: one of these attempts has failed since the reactor's last flush.

@@ -7,7 +7,7 @@ namespace {
 
 /// An answer has named the second master with the epoch 5, at the time 0.
 struct master_epochs : testing::Test {
-    master_epochs() { epoch.on_answer({.node = second_master, .epoch = 5}, 0); }
+    master_epochs() { epoch.confirm({.node = second_master, .epoch = 5}, 0); }
 
     bool refutes(std::optional<std::int64_t> named_epoch, node_number master, nanos now = 0) const {
         return epoch.refutes({.node = first_master, .epoch = named_epoch}, master, now);
@@ -28,24 +28,40 @@ TEST_F(master_epochs, only_a_lower_epoch_is_refuted) {
 }
 
 TEST_F(master_epochs, epoch_counts_for_120_seconds_after_its_last_confirmation) {
-    epoch.on_answer({.node = second_master, .epoch = 5}, 100 * second);
-    epoch.on_answer({.node = second_master, .epoch = 0}, 110 * second);
-    epoch.on_answer({.node = second_master}, 110 * second);
+    epoch.confirm({.node = second_master, .epoch = 5}, 100 * second);
+    epoch.confirm({.node = second_master, .epoch = 0}, 110 * second);
+    epoch.confirm({.node = second_master}, 110 * second);
     EXPECT_TRUE(refutes(4, second_master, 220 * second - 1));
     EXPECT_FALSE(refutes(4, second_master, 220 * second));
 }
 
 TEST_F(master_epochs, epochs_of_new_sentinels_replace_one_that_has_ended) {
-    epoch.on_answer({.node = second_master, .epoch = 1}, 120 * second);
+    epoch.confirm({.node = second_master, .epoch = 1}, 120 * second);
     EXPECT_TRUE(refutes(0, second_master, 120 * second));
     EXPECT_FALSE(refutes(2, second_master, 120 * second));
 }
 
 TEST_F(master_epochs, completed_failover_raises_the_epoch_once_however_often_it_is_announced) {
-    for (int sentinel = 0; sentinel < 3; ++sentinel) epoch.on_completed_failover(third_master, 1000 * second);
+    for (int sentinel = 0; sentinel < 3; ++sentinel)
+        epoch.on_completed_failover(second_master, third_master, 1000 * second);
     epoch.on_planned_failover(third_master);  // from a slower connection
     EXPECT_TRUE(refutes(5, third_master, 1000 * second));
     EXPECT_FALSE(refutes(6, third_master, 1000 * second));
+}
+
+TEST_F(master_epochs, announcement_about_another_master_may_be_old) {
+    epoch.on_completed_failover(first_master, third_master, 0);
+    EXPECT_FALSE(refutes(5, third_master));
+    EXPECT_TRUE(refutes(4, second_master));
+}
+
+TEST_F(master_epochs, epoch_ends_if_a_sentinel_has_lost_its_state) {
+    epoch.note_epoch_of("informed", 5);
+    epoch.note_epoch_of("cut off", 4);
+    epoch.note_epoch_of("informed", std::nullopt);
+    EXPECT_TRUE(refutes(4, second_master));
+    epoch.note_epoch_of("informed", 1);
+    EXPECT_FALSE(refutes(1, second_master));
 }
 
 TEST_F(master_epochs, planned_failover_has_no_epoch) {

@@ -1,4 +1,7 @@
-"""A connection to a node is slow to open, because the node hangs, or DNS or the credentials are slow."""
+"""A connection to a node is slow to open, because the node hangs, or DNS or the credentials are slow.
+
+The client waits then. If it asked other nodes for the master, it would pay on a wrong server in these cases.
+"""
 
 import contextlib
 import threading
@@ -16,48 +19,33 @@ import redislock
 
 pytestmark = [pytest.mark.ci, *needs_shims]
 
-OTHER_ACCOUNT = "{a}bob"  # on the second master
 NO_FAILOVER = {"cluster-node-timeout": 60_000}
 
 
 # --- a master hangs
 
 
-@pytest.mark.parametrize("call", ["acks", "lock", "watch"])
-def test_call_goes_to_the_successor_of_a_master_that_hangs(pods, connect, call):
-    master, other, successor, replica = pods.start_cluster(masters=2, replicas=2, config=NO_FAILOVER)
-    url = f"redis+cluster://{other.address}"
-    with redislock.Client(url) as first:
-        first.init(ACCOUNT, START)
-    replicate(master, successor, replica)
-    client = connect(url, timeout=15, connect_timeout=60)
-    for _ in range(50):  # until the client has stopped asking for the slots
-        client.balance(ACCOUNT if call == "watch" else OTHER_ACCOUNT)
-        time.sleep(0.02)
-    with paused(master):
-        successor.take_over()
-        wait_until_healthy([other, successor, replica], replicas=[replica])
-        if call == "lock":
-            with client.lock(ACCOUNT):
-                assert successor.run(f"EXISTS {ACCOUNT}") == 1
-        else:
-            options = {"acks": 1} if call == "acks" else {"strategy": "watch"}
-            assert client.withdraw(ACCOUNT, 1, **options).balance == balance_on(successor) == START - 1
-
-
-@pytest.mark.parametrize("masters", [1, 2])
-def test_client_that_has_missed_a_failback_waits_for_its_master(pods, this_process, masters):
-    *shards, former = nodes = pods.start_cluster(masters, replicas=1, config=NO_FAILOVER)
-    master = shards[0]
+@pytest.mark.parametrize("other_master", ["none", "stalls", "is down", "has missed the failback"])
+def test_client_that_has_missed_a_failback_waits_for_its_master(pods, this_process, other_master):
+    masters = 1 if other_master == "none" else 2
+    master, *others, former = nodes = pods.start_cluster(masters, replicas=1, config=NO_FAILOVER)
     payer = Payer(this_process, master.address).open_account()
+    for _ in range(50):  # until the client has stopped asking for the slots
+        payer.client.balance(ACCOUNT)
+        time.sleep(0.02)
     replicate(master, former)
     former.take_over()
     wait_until_healthy(nodes, replicas=[master])
+    stalled = others if other_master == "stalls" else []
+    if others and not stalled:
+        others[0].kill()
     crash_and_replace(former, master)
-    with paused(*shards):
+    with paused(master, *stalled):
+        if other_master == "has missed the failback":
+            others[0].start()
         former.start().wait_until_ready()
         payment = in_background(lambda: payer.pay(strategy="watch"))
-        time.sleep(3)
+        time.sleep(4)
         assert balance_on(former) == START - 1
     payment.result(30)
     assert balance_on(master) == START - 2
@@ -120,25 +108,12 @@ def test_slow_credentials_do_not_lead_to_another_cluster(cluster, this_process):
 # --- an address of the name hangs
 
 
-@pytest.mark.parametrize("rotates", [False, True], ids=["fixed order", "rotating"])
-def test_new_client_skips_the_address_of_a_node_that_hangs(pods, host_names, application, rotates):
+def test_second_call_works_if_dns_rotates_and_one_address_hangs(pods, host_names, application):
     master, replica = pods.start_cluster(replicas=1, config=NO_FAILOVER)
-    refusing = [] if rotates else [pods.new_host()]
-    host_names.set(NAME, *refusing, replica.host, master.host, rotates=rotates)
-    client = application.connect(f"redis+cluster://{NAME}:{pods.port}", timeout=2)
+    host_names.set(NAME, replica.host, master.host)
+    client = application.connect(f"redis+cluster://{NAME}:{pods.port}", timeout=30, connect_timeout=2)
     with paused(replica):
-        with contextlib.suppress(redislock.TimeoutError, redislock.ConnectionError):
+        with contextlib.suppress(redislock.ConnectionError):
             client.balance(ACCOUNT)
-        assert client.init(ACCOUNT, START, timeout=10)
+        assert client.init(ACCOUNT, START)
     assert balance_on(master) == START
-
-
-def test_name_of_a_single_server_keeps_its_first_address(pods, host_names, application):
-    first, second = (pods.start_single_server(pods.new_host()) for _ in range(2))
-    host_names.set(NAME, first.host, second.host, rotates=False)
-    client = application.connect(f"redis://{NAME}:{pods.port}", timeout=0.3)
-    with paused(first):
-        for _ in range(4):
-            with pytest.raises((redislock.TimeoutError, redislock.ConnectionError)):
-                client.init(ACCOUNT, START)
-    assert second.run("DBSIZE") == 0

@@ -1,5 +1,6 @@
 """A master and one Sentinel are cut off, and miss a failover. Clients can still reach both."""
 
+import asyncio
 import contextlib
 import time
 
@@ -20,6 +21,7 @@ from shared.timing.clocks import needs_shims
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
+import redislock.asyncio
 from redislock._servers.redis import HOST, send_command
 
 pytestmark = [pytest.mark.ci, *needs_shims]
@@ -196,6 +198,45 @@ def test_new_sentinels_name_another_master(deployment, client, start_server, end
         assert client.withdraw("alice", 1, idempotency_key="order").balance == 499
 
 
+async def test_idle_client_follows_new_sentinels_if_its_master_has_stopped(deployment, start_server, caplog):
+    caplog.set_level("INFO", "redislock")
+    deployment.fail_over()
+    new_master = start_server(port=0)
+    deployment.cut_off.kill()
+    async with redislock.asyncio.Client(deployment.url, timeout=30) as client:
+        assert await client.balance("alice") == 1000
+        deployment.informed.kill()
+        deployment.successor.kill()
+        start_sentinel(start_server, new_master, port=deployment.cut_off.port)
+        await asyncio.to_thread(wait_until, lambda: "replaces the master" in caplog.text)
+        deployment.successor.start()
+        assert await client.init("alice", 500)
+    assert await asyncio.to_thread(balance_on, new_master) == 500
+    assert REFUSAL not in caplog.text
+
+
+def test_sentinel_that_has_lost_its_state_is_believed(deployment, client, start_server):
+    deployment.informed.kill()
+    start_sentinel(start_server, deployment.former, port=deployment.informed.port)
+    wait_until(lambda: client.balance("alice") == 1000)
+
+
+def test_late_announcement_does_not_make_the_client_refuse_the_master(start_server, connect):
+    first, second, third = (start_server(port=0) for _ in range(3))
+    informed = start_sentinel(start_server, third, f"config-epoch {SERVICE} 2")
+    late = start_sentinel(start_server, first)
+    client = connect(url_of(informed, late), timeout=30)
+    with paused(late):
+        client.init("alice", 1000)
+    wait_until(lambda: client.balance("alice") and has_subscriber(late))
+    read_for(client, 2)  # the rounds after the subscriptions end
+    hello = f"{HOST},{first.port},{'a' * 40},1,{SERVICE},{HOST},{second.port},1"  # as from another Sentinel
+    send_command(late.socket, f"PUBLISH __sentinel__:hello {hello}")
+    read_for(client, 0.5)
+    close_connections(second)
+    wait_until(lambda: client.balance("alice") == 1000)
+
+
 def test_announced_failover_that_does_not_happen(deployment, connect, caplog):
     caplog.set_level("INFO", "redislock")
     client = connect(deployment.url, timeout=30)
@@ -219,16 +260,16 @@ def named_deployment(start_server, pods):
     return made
 
 
-@pytest.mark.parametrize("rotates", [False, True], ids=["fixed order", "rotating"])
-def test_new_client_skips_the_address_of_a_sentinel_that_hangs(
-    named_deployment, host_names, application, rotates
-):
-    host_names.set("sentinels.test", *named_deployment.hosts, rotates=rotates)
-    client = application.connect(named_deployment.url, timeout=2)
+def test_new_client_does_not_turn_to_the_next_address(named_deployment, host_names, application):
+    """It may repeat a payment that another process has made on the new master."""
+    named_deployment.fail_over()
+    host_names.set("sentinels.test", *named_deployment.hosts, rotates=False)
+    client = application.connect(named_deployment.url, timeout=1)
     with paused(named_deployment.informed):
-        with contextlib.suppress(redislock.TimeoutError, redislock.ConnectionError):
-            client.balance("alice")
-        assert client.balance("alice", timeout=10) == 1000
+        for _ in range(3):
+            with pytest.raises((redislock.TimeoutError, redislock.ConnectionError)):
+                client.withdraw("alice", 1, idempotency_key="order")
+    named_deployment.check_payments(0)
 
 
 def test_running_client_does_not_turn_to_the_next_address(named_deployment, host_names, application):
