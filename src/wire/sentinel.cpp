@@ -81,10 +81,7 @@ std::optional<failover_message> parse_failover(std::string_view message) {
     auto old_master = join_address(words[service + 1], words[service + 2]);
     auto successor = join_address(words[host], words[host + 1]);
     if (!old_master || !successor) return std::nullopt;
-    return failover_message{.service = words[service],
-                            .old_master = std::move(*old_master),
-                            .successor = std::move(*successor),
-                            .is_complete = !selected};
+    return failover_message{words[service], std::move(*old_master), std::move(*successor)};
 }
 
 }  // namespace redislock::wire

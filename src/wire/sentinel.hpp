@@ -39,7 +39,6 @@ struct failover_message {
     std::string_view service;
     server_address old_master;
     server_address successor;
-    bool is_complete = false;  ///< the successor is the master
 };
 
 /// Reads a message of the channels "+selected-slave" and "+switch-master".

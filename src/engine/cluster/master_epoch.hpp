@@ -33,16 +33,11 @@ public:
     void note_epoch_of(const std::string& sentinel, std::optional<std::int64_t> epoch);
     /// The client follows this answer.
     void confirm(const named_master& named, nanos now) noexcept;
-    /// A Sentinel has announced that `successor` is the master now.
-    void on_completed_failover(node_number old_master, node_number successor, nanos now) noexcept;
-    /// A Sentinel has announced that `successor` will be the master. This failover may not happen.
-    void on_planned_failover(node_number successor) noexcept;
-    /// No epoch is valid until the next answer or completed failover.
+    /// No epoch is valid until the next `confirm`.
     void forget() noexcept { valid_until_ = 0; }
 
 private:
-    named_master last_answer_;      // of those that had an epoch, and that the client has followed
-    node_number master_ = no_node;  // that of `last_answer_`, or an announced successor
+    named_master confirmed_;
     nanos valid_until_ = 0;
     std::map<std::string, std::int64_t> epochs_;  // the last one of each Sentinel
 };

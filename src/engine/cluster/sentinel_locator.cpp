@@ -42,6 +42,11 @@ void sentinel_locator::on_refusal(node_number node, const wire::refusal& refusal
 // ---- The questions
 
 void sentinel_locator::start() {
+    next_round_seeks_master_ = true;
+    plan_round();
+}
+
+void sentinel_locator::plan_round() {
     if (has_open_questions() || !answers_.empty())
         asks_again_ = true;  // these answers may be older than the reason for this call
     else if (!timer_is_armed()) wake_at(end_of_pause());
@@ -56,6 +61,7 @@ void sentinel_locator::on_timer() {
 void sentinel_locator::ask_all() {
     begin_round(true);
     asks_again_ = false;
+    round_seeks_master_ = std::exchange(next_round_seeks_master_, false) || checks_master_;
     sentinels_.subscribe();
     for (server_backend* sentinel : sentinels_.servers()) ask_for_service(*sentinel);
     wake_at(loop_.now() + answer_timeout);
@@ -127,7 +133,8 @@ void sentinel_locator::use_newest_answer() {
     const bool has_changed = follow(*newest);
     end_check();
     end_round(has_changed);
-    if (asks_again_ || owner_.has_waiting()) start();
+    if (owner_.has_waiting()) start();
+    else if (asks_again_) plan_round();
 }
 
 // ---- The master
@@ -142,6 +149,7 @@ bool sentinel_locator::follow(const sentinel_answer& answer) {
     const bool is_outdated =
         !checks_master_ && master.node == old_master_ && loop_.now() - failed_over_at_ < outdated_for;
     if (is_outdated && !has_missed_announcement) return false;
+    if (!round_seeks_master_ && master.node != master_) return false;
     if (is_former_master(master)) {
         refuse(answer, master.node);
         return false;
@@ -169,7 +177,7 @@ bool sentinel_locator::is_former_master(const named_master& named) {
 // The rounds continue, because nothing else shows when the refusal must end. The liveness check shows the
 // next round whether the master answers, even if the client makes no calls.
 void sentinel_locator::refuse(const sentinel_answer& answer, node_number former_master) {
-    asks_again_ = true;
+    asks_again_ = next_round_seeks_master_ = true;
     endpoint& master = nodes_[master_].endpoint();
     const bool has_answered = master.unreachable_at == never;
     master.start_liveness_check();
@@ -236,18 +244,18 @@ void sentinel_locator::on_message(std::string_view payload) {
     const auto message = wire::parse_failover(payload);
     if (!message || message->service != service_) return;
     const endpoint& source = sentinels_.first();
-    const node_number old_master = nodes_.named_by(source, message->old_master);
     const node_number successor = nodes_.named_by(source, message->successor);
-    if (message->is_complete) epoch_.on_completed_failover(old_master, successor, loop_.now());
-    else epoch_.on_planned_failover(successor);
+    if (successor != master_) epoch_.forget();
     if (loop_.was_idle()) {
         begin_check();
         return;
     }
     checks_master_ = false;  // the answers to the check may be older than this
-    if (master_ == no_node) switch_master({.node = old_master});
+    if (master_ == no_node) switch_master({.node = nodes_.named_by(source, message->old_master)});
     if (successor != master_) switch_master({.node = successor});
     owner_.send_waiting();
+    shorten_pauses();
+    plan_round();  // an announcement has no epoch
 }
 
 void sentinel_locator::begin_check() {

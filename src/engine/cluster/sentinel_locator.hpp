@@ -43,6 +43,7 @@ private:
     enum class refusal_step : std::uint8_t { none, checking, logged };
 
     // The questions
+    void plan_round();
     void on_timer() override;
     void ask_all();
     void ask_for_service(server_backend& sentinel);
@@ -67,6 +68,9 @@ private:
     sentinel_list sentinels_;
     std::vector<sentinel_answer> answers_;  // in this round
     bool asks_again_ = false;               // there will be another round after this one
+    // Without a reason to look for the master, a round only learns the epoch of an announced one.
+    bool next_round_seeks_master_ = false;
+    bool round_seeks_master_ = false;
 
     node_number master_ = no_node;
     std::vector<node_number> replicas_;  // of `master_`; unknown until the Sentinels name them

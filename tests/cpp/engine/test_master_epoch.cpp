@@ -41,20 +41,6 @@ TEST_F(master_epochs, epochs_of_new_sentinels_replace_one_that_has_ended) {
     EXPECT_FALSE(refutes(2, second_master, 120 * second));
 }
 
-TEST_F(master_epochs, completed_failover_raises_the_epoch_once_however_often_it_is_announced) {
-    for (int sentinel = 0; sentinel < 3; ++sentinel)
-        epoch.on_completed_failover(second_master, third_master, 1000 * second);
-    epoch.on_planned_failover(third_master);  // from a slower connection
-    EXPECT_TRUE(refutes(5, third_master, 1000 * second));
-    EXPECT_FALSE(refutes(6, third_master, 1000 * second));
-}
-
-TEST_F(master_epochs, announcement_about_another_master_may_be_old) {
-    epoch.on_completed_failover(first_master, third_master, 0);
-    EXPECT_FALSE(refutes(5, third_master));
-    EXPECT_TRUE(refutes(4, second_master));
-}
-
 TEST_F(master_epochs, epoch_ends_if_a_sentinel_has_lost_its_state) {
     epoch.note_epoch_of("informed", 5);
     epoch.note_epoch_of("cut off", 4);
@@ -62,12 +48,6 @@ TEST_F(master_epochs, epoch_ends_if_a_sentinel_has_lost_its_state) {
     EXPECT_TRUE(refutes(4, second_master));
     epoch.note_epoch_of("informed", 1);
     EXPECT_FALSE(refutes(1, second_master));
-}
-
-TEST_F(master_epochs, planned_failover_has_no_epoch) {
-    epoch.on_planned_failover(third_master);
-    EXPECT_FALSE(refutes(0, second_master));
-    EXPECT_FALSE(refutes(0, third_master));
 }
 
 }  // namespace

@@ -94,33 +94,32 @@ def deployment(start_server):
     return Deployment(start_server)
 
 
-@pytest.fixture
-def client(deployment, connect):
-    """A client that has learned of the failover from an answer."""
-    deployment.fail_over()
+@pytest.fixture(params=["an answer"])
+def client(request, deployment, connect):
+    """A client that has learned of the failover, and has made one payment on the new master."""
     made = connect(deployment.url, timeout=30)
-    with paused(deployment.cut_off):
-        assert made.withdraw("alice", 1)
+    if request.param == "an answer":
+        deployment.fail_over()
+        with paused(deployment.cut_off):
+            made.balance("alice")
+    else:
+        wait_until(lambda: made.balance("alice") and has_subscriber(deployment.informed))
+        failover = in_background(deployment.fail_over)
+        wait_until(lambda: made.balance("alice") and failover.done())
+        failover.result()
+        read_for(made, 2)  # the client asks for the epoch
+    assert made.withdraw("alice", 1, idempotency_key="order").status == "ok"
     return made
+
+
+learns_in_each_way = pytest.mark.parametrize("client", ["an answer", "the announcement"], indirect=True)
 
 
 # --- the client keeps its master
 
 
-@pytest.mark.parametrize("learns_from", ["an answer", "the announcement"])
-def test_client_does_not_return_to_the_former_master(deployment, connect, caplog, learns_from):
-    client = connect(deployment.url, timeout=30)
-    if learns_from == "an answer":
-        deployment.fail_over()
-        with paused(deployment.cut_off):
-            client.balance("alice")
-    else:
-        wait_until(lambda: client.balance("alice") and has_subscriber(deployment.informed))
-        failover = in_background(deployment.fail_over)
-        wait_until(lambda: client.balance("alice") and failover.done())
-        failover.result()
-    assert client.withdraw("alice", 1, idempotency_key="order").status == "ok"
-
+@learns_in_each_way
+def test_client_does_not_return_to_the_former_master(deployment, client, caplog):
     with client.lock("job"), paused(deployment.informed):
         read_for(client, 3.1)  # until then, the client would ignore the former master anyway
         close_connections(deployment.successor)
@@ -195,7 +194,7 @@ def test_new_sentinels_name_another_master(deployment, client, start_server, end
         else:
             assert send_command(deployment.successor.socket, f"REPLICAOF {HOST} {new_master.port}") == "OK"
         start_sentinel(start_server, new_master, port=deployment.informed.port)
-        assert client.withdraw("alice", 1, idempotency_key="order").balance == 499
+        assert client.withdraw("alice", 1, idempotency_key="next").balance == 499
 
 
 async def test_idle_client_follows_new_sentinels_if_its_master_has_stopped(deployment, start_server, caplog):
@@ -215,15 +214,18 @@ async def test_idle_client_follows_new_sentinels_if_its_master_has_stopped(deplo
     assert REFUSAL not in caplog.text
 
 
+@learns_in_each_way
 def test_sentinel_that_has_lost_its_state_is_believed(deployment, client, start_server):
     deployment.informed.kill()
     start_sentinel(start_server, deployment.former, port=deployment.informed.port)
     wait_until(lambda: client.balance("alice") == 1000)
 
 
-def test_late_announcement_does_not_make_the_client_refuse_the_master(start_server, connect):
-    first, second, third = (start_server(port=0) for _ in range(3))
-    informed = start_sentinel(start_server, third, f"config-epoch {SERVICE} 2")
+@pytest.mark.parametrize("is_failback", [False, True], ids=["a third master", "a failback"])
+def test_late_announcement_does_not_make_the_client_refuse_the_master(start_server, connect, is_failback):
+    first, second = (start_server(port=0) for _ in range(2))
+    master = first if is_failback else start_server(port=0)
+    informed = start_sentinel(start_server, master, f"config-epoch {SERVICE} 2")
     late = start_sentinel(start_server, first)
     client = connect(url_of(informed, late), timeout=30)
     with paused(late):

@@ -152,6 +152,19 @@ def test_cure_survives_config_rewrite_only_with_acl_setuser(start_affected, conn
     assert keeps_a_payment(server, connect(url_of(server))) == sets_user
 
 
+def test_cure_must_close_the_connections_of_the_default_user(start_affected):
+    assert "`CLIENT KILL USER default`" in PAGE
+    server = start_affected("default on nopass ~* +@read +@connection")
+    address = {"unix_socket_path": str(server.socket)}
+    with redis.Redis(**address, **LOGIN) as admin, redis.Redis(**address) as reader:
+        reader.ping()
+        admin.execute_command("ACL SETUSER", *CURE.split())
+        assert reader.set("key", 1)
+        admin.client_kill_filter(user="default")
+        with pytest.raises(redis.AuthenticationError):
+            reader.set("key", 2)
+
+
 @pytest.mark.parametrize(("is_repeated", "balance"), [(False, 70), (True, 40)])
 def test_late_cure_restores_changes_and_doubles_repeated_ones(start_affected, connect, is_repeated, balance):
     server = start_affected("default off")
