@@ -61,7 +61,7 @@ void sentinel_locator::on_timer() {
 void sentinel_locator::ask_all() {
     begin_round(true);
     asks_again_ = false;
-    round_seeks_master_ = std::exchange(next_round_seeks_master_, false) || checks_master_;
+    round_seeks_master_ = std::exchange(next_round_seeks_master_, false);
     sentinels_.subscribe();
     for (server_backend* sentinel : sentinels_.servers()) ask_for_service(*sentinel);
     wake_at(loop_.now() + answer_timeout);
@@ -259,7 +259,7 @@ void sentinel_locator::on_message(std::string_view payload) {
 }
 
 void sentinel_locator::begin_check() {
-    checks_master_ = true;
+    checks_master_ = next_round_seeks_master_ = true;
     forget_questions();
     answers_.clear();
     wake_at(loop_.now());
