@@ -35,6 +35,8 @@ def use_accounts(client, raw):
     raw.zadd(client.keys("ann")["reservations"], {"5 expired": 1})
     assert client.balance("ann") == 991
     assert client.history("ann")
+    raw.rpush(client.keys("ann")["history"], *["-1 5 1800000000000 lua"] * 40_000)
+    assert len(client.history("ann", 1_000_000)) > 40_000  # a script measures it first
     assert client.delete("ann")
     quota = client.quota("calls", 10, "year")
     assert quota.acquire()
