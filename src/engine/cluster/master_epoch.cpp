@@ -1,7 +1,5 @@
 #include "engine/cluster/master_epoch.hpp"
 
-#include <utility>
-
 namespace redislock::engine {
 
 bool master_epoch::refutes(const named_master& named, node_number master, nanos now) const noexcept {
@@ -10,8 +8,9 @@ bool master_epoch::refutes(const named_master& named, node_number master, nanos 
 
 void master_epoch::note_epoch_of(const std::string& sentinel, std::optional<std::int64_t> epoch) {
     if (!epoch) return;
-    const bool has_lost_state = *epoch < std::exchange(epochs_[sentinel], *epoch);
-    if (has_lost_state) forget();
+    std::int64_t& highest = highest_epochs_[sentinel];
+    if (*epoch < highest) forget();  // it has lost its state
+    else highest = *epoch;
 }
 
 void master_epoch::confirm(const named_master& named, nanos now) noexcept {

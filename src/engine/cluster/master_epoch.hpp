@@ -39,7 +39,7 @@ public:
 private:
     named_master confirmed_;
     nanos valid_until_ = 0;
-    std::map<std::string, std::int64_t> epochs_;  // the last one of each Sentinel
+    std::map<std::string, std::int64_t> highest_epochs_;  // by Sentinel
 };
 
 }  // namespace redislock::engine

@@ -18,7 +18,8 @@ sentinel_locator::sentinel_locator(engine::loop& loop, locator_owner& owner, nod
     : discovery(loop, owner),
       nodes_(nodes),
       service_(client.service),
-      sentinels_(loop, client, nodes.addresses(), *this) {
+      sentinels_(loop, client, nodes.addresses(), *this),
+      survey_(loop, [this](const sentinel_answer& answer) { on_surveyed(answer); }) {
     loop.reads_before_sending = true;
 }
 
@@ -42,11 +43,6 @@ void sentinel_locator::on_refusal(node_number node, const wire::refusal& refusal
 // ---- The questions
 
 void sentinel_locator::start() {
-    next_round_seeks_master_ = true;
-    plan_round();
-}
-
-void sentinel_locator::plan_round() {
     if (has_open_questions() || !answers_.empty())
         asks_again_ = true;  // these answers may be older than the reason for this call
     else if (!timer_is_armed()) wake_at(end_of_pause());
@@ -61,7 +57,6 @@ void sentinel_locator::on_timer() {
 void sentinel_locator::ask_all() {
     begin_round(true);
     asks_again_ = false;
-    round_seeks_master_ = std::exchange(next_round_seeks_master_, false);
     sentinels_.subscribe();
     for (server_backend* sentinel : sentinels_.servers()) ask_for_service(*sentinel);
     wake_at(loop_.now() + answer_timeout);
@@ -133,8 +128,7 @@ void sentinel_locator::use_newest_answer() {
     const bool has_changed = follow(*newest);
     end_check();
     end_round(has_changed);
-    if (owner_.has_waiting()) start();
-    else if (asks_again_) plan_round();
+    if (asks_again_ || owner_.has_waiting()) start();
 }
 
 // ---- The master
@@ -142,14 +136,12 @@ void sentinel_locator::use_newest_answer() {
 // Returns whether the master has changed.
 bool sentinel_locator::follow(const sentinel_answer& answer) {
     const endpoint& source = answer.source->endpoint();
-    const named_master master{.node = nodes_.named_by(source, answer.service.master),
-                              .epoch = answer.service.epoch};
+    const named_master master = master_in(answer);
     const bool has_missed_announcement = answer.service.successor && (master_ == no_node || checks_master_);
     // During a check, the client knows less than the Sentinels: there may have been a failback.
     const bool is_outdated =
         !checks_master_ && master.node == old_master_ && loop_.now() - failed_over_at_ < outdated_for;
     if (is_outdated && !has_missed_announcement) return false;
-    if (!round_seeks_master_ && master.node != master_) return false;
     if (is_former_master(master)) {
         refuse(answer, master.node);
         return false;
@@ -168,16 +160,22 @@ bool sentinel_locator::follow(const sentinel_answer& answer) {
     return true;
 }
 
-// The present master must still answer, because the lower epoch can also be that of new Sentinels.
+named_master sentinel_locator::master_in(const sentinel_answer& answer) {
+    return {.node = nodes_.named_by(answer.source->endpoint(), answer.service.master),
+            .epoch = answer.service.epoch};
+}
+
+// The present master must still answer, because the lower epoch can also be that of new Sentinels. It gets
+// the whole round for this, because a blocking client reads no replies between its calls.
 bool sentinel_locator::is_former_master(const named_master& named) {
     return named.node != master_ && epoch_.refutes(named, master_, loop_.now()) &&
-           loop_.now() < nodes_[master_].endpoint().unreachable_at;
+           last_round_at() < nodes_[master_].endpoint().unreachable_at;
 }
 
 // The rounds continue, because nothing else shows when the refusal must end. The liveness check shows the
 // next round whether the master answers, even if the client makes no calls.
 void sentinel_locator::refuse(const sentinel_answer& answer, node_number former_master) {
-    asks_again_ = next_round_seeks_master_ = true;
+    asks_again_ = true;
     endpoint& master = nodes_[master_].endpoint();
     const bool has_answered = master.unreachable_at == never;
     master.start_liveness_check();
@@ -223,7 +221,11 @@ void sentinel_locator::on_reported_failover(const failover& reported) {
     const named_master successor{.node = nodes_.addresses().expect(reported.successor),
                                  .epoch = reported.nodes.sentinel_epoch};
     nodes_.update();
-    if (is_former_master(successor)) return;
+    if (epoch_.refutes(successor, master_, loop_.now())) {
+        begin_check();  // the other loop may have believed a Sentinel that was cut off, or have found new
+                        // ones
+        return;
+    }
     epoch_.confirm(successor, reported.noticed_at);
     if (successor.node != master_) switch_master(successor);
     failed_over_at_ = reported.noticed_at;
@@ -253,13 +255,18 @@ void sentinel_locator::on_message(std::string_view payload) {
     checks_master_ = false;  // the answers to the check may be older than this
     if (master_ == no_node) switch_master({.node = nodes_.named_by(source, message->old_master)});
     if (successor != master_) switch_master({.node = successor});
+    survey_.ask(sentinels_.servers(), service_);
     owner_.send_waiting();
-    shorten_pauses();
-    plan_round();  // an announcement has no epoch
+}
+
+void sentinel_locator::on_surveyed(const sentinel_answer& answer) {
+    const named_master named = master_in(answer);
+    epoch_.note_epoch_of(answer.source->name(), named.epoch);
+    if (named.node == master_) epoch_.confirm(named, loop_.now());
 }
 
 void sentinel_locator::begin_check() {
-    checks_master_ = next_round_seeks_master_ = true;
+    checks_master_ = true;
     forget_questions();
     answers_.clear();
     wake_at(loop_.now());

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "engine/cluster/discovery.hpp"
+#include "engine/cluster/epoch_survey.hpp"
 #include "engine/cluster/master_epoch.hpp"
 #include "engine/cluster/node_list.hpp"
 #include "engine/cluster/sentinel_list.hpp"
@@ -43,7 +44,6 @@ private:
     enum class refusal_step : std::uint8_t { none, checking, logged };
 
     // The questions
-    void plan_round();
     void on_timer() override;
     void ask_all();
     void ask_for_service(server_backend& sentinel);
@@ -53,6 +53,7 @@ private:
     void use_newest_answer();
     // The master
     bool follow(const sentinel_answer& answer);
+    named_master master_in(const sentinel_answer& answer);
     bool is_former_master(const named_master& named);
     void refuse(const sentinel_answer& answer, node_number former_master);
     bool switch_master(const named_master& successor, std::vector<node_number> replicas = {});
@@ -60,6 +61,7 @@ private:
     // The announcements
     void on_message(std::string_view payload) override;
     void begin_check();
+    void on_surveyed(const sentinel_answer& answer);
     void on_subscribed() override { start(); }
     void on_unsubscribed(const error& /*reason*/) override {}
 
@@ -68,15 +70,13 @@ private:
     sentinel_list sentinels_;
     std::vector<sentinel_answer> answers_;  // in this round
     bool asks_again_ = false;               // there will be another round after this one
-    // Without a reason to look for the master, a round only learns the epoch of an announced one.
-    bool next_round_seeks_master_ = false;
-    bool round_seeks_master_ = false;
 
     node_number master_ = no_node;
     std::vector<node_number> replicas_;  // of `master_`; unknown until the Sentinels name them
     node_number old_master_ = no_node;   // the one before `master_`
     nanos failed_over_at_ = long_ago;
     master_epoch epoch_;
+    epoch_survey survey_;
     refusal_step refusal_ = refusal_step::none;  // since the client has last followed an answer
     // A check: after an announcement that may be old, requests wait until the Sentinels have answered.
     bool checks_master_ = false;

@@ -48,6 +48,10 @@ TEST_F(master_epochs, epoch_ends_if_a_sentinel_has_lost_its_state) {
     EXPECT_TRUE(refutes(4, second_master));
     epoch.note_epoch_of("informed", 1);
     EXPECT_FALSE(refutes(1, second_master));
+
+    epoch.confirm({.node = second_master, .epoch = 5}, 0);  // by a Sentinel that is replaced later
+    epoch.note_epoch_of("informed", 1);
+    EXPECT_FALSE(refutes(1, second_master));
 }
 
 }  // namespace

@@ -130,6 +130,16 @@ def test_client_does_not_return_to_the_former_master(deployment, client, caplog)
     assert "120 s" in caplog.text
 
 
+def test_client_with_rare_calls_keeps_its_master(deployment, client):
+    read_for(client, 2)  # the rounds after the subscriptions end
+    with paused(deployment.informed):
+        close_connections(deployment.successor)
+        for number in range(6):
+            assert client.withdraw("alice", 1, idempotency_key=str(number))
+            time.sleep(3)  # longer than the master may take to answer
+    deployment.check_payments(7)
+
+
 def test_client_ignores_the_report_of_a_client_that_returns(deployment, client, connect, make_proxy):
     proxy = make_proxy(deployment.informed)
     hide_epoch(deployment.informed)
@@ -219,6 +229,18 @@ def test_sentinel_that_has_lost_its_state_is_believed(deployment, client, start_
     deployment.informed.kill()
     start_sentinel(start_server, deployment.former, port=deployment.informed.port)
     wait_until(lambda: client.balance("alice") == 1000)
+
+
+def test_idle_client_follows_the_report_of_a_client_that_has_found_new_sentinels(
+    deployment, client, connect, start_server
+):
+    other = connect(deployment.url, timeout=30)
+    with paused(deployment.cut_off):
+        assert other.balance("alice") == 999
+    deployment.informed.kill()
+    start_sentinel(start_server, deployment.former, port=deployment.informed.port)
+    wait_until(lambda: other.balance("alice") == 1000)
+    assert client.withdraw("alice", 1).balance == balance_on(deployment.former) == 999
 
 
 @pytest.mark.parametrize("is_failback", [False, True], ids=["a third master", "a failback"])
