@@ -25,7 +25,8 @@ void epoch_survey::on_complete(pending_request& request) {
     open_.erase(found);
     if (request.failure) return;
     auto service = wire::parse_service(request.replies);
-    if (service && *service) on_answer_({.source = answered.sentinel, .service = std::move(**service)});
+    if (!service || !*service) return;
+    on_answer_({.source = answered.sentinel, .service = std::move(**service)}, request.delivery.sent_at);
 }
 
 void epoch_survey::give_up() {

@@ -13,7 +13,9 @@ namespace redislock::engine {
 
 class epoch_survey final : private reply_listener, private timer {
 public:
-    epoch_survey(engine::loop& loop, std::function<void(const sentinel_answer&)> on_answer)
+    using answer_handler = std::function<void(const sentinel_answer& answer, nanos asked_at)>;
+
+    epoch_survey(engine::loop& loop, answer_handler on_answer)
         : loop_(loop), on_answer_(std::move(on_answer)) {}
 
     /// Gives up the questions of an earlier call. A Sentinel that does not answer soon is not asked again.
@@ -30,7 +32,7 @@ private:
     void give_up();
 
     engine::loop& loop_;
-    const std::function<void(const sentinel_answer&)> on_answer_;
+    const answer_handler on_answer_;
     std::vector<question> open_;
 };
 

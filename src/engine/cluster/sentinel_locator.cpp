@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <format>
+#include <functional>
 #include <utility>
 
 namespace redislock::engine {
@@ -19,7 +20,7 @@ sentinel_locator::sentinel_locator(engine::loop& loop, locator_owner& owner, nod
       nodes_(nodes),
       service_(client.service),
       sentinels_(loop, client, nodes.addresses(), *this),
-      survey_(loop, [this](const sentinel_answer& answer) { on_surveyed(answer); }) {
+      survey_(loop, std::bind_front(&sentinel_locator::on_surveyed, this)) {
     loop.reads_before_sending = true;
 }
 
@@ -85,6 +86,7 @@ void sentinel_locator::on_service(server_backend& sentinel, std::span<const wire
                                              "'; the name is the last part of the URL"});
         return;
     }
+    epoch_.note_epoch_of(sentinel.name(), (*service)->epoch);
     answers_.push_back({&sentinel, std::move(**service)});
     // The list of a discovered Sentinel is used only after the other Sentinels have shown that this Sentinel
     // still belongs to them.
@@ -110,6 +112,7 @@ void sentinel_locator::on_failure(const error& reason) {
     end_check();
     // A known master stays in use.
     if (master_ == no_node) owner_.on_no_answer(failure, failure.code == errc::timed_out);
+    if (is_refusing()) start();
 }
 
 void sentinel_locator::use_newest_answer() {
@@ -122,13 +125,12 @@ void sentinel_locator::use_newest_answer() {
     const sentinel_answer* newest = &answers.front();
     for (const auto& answer : answers) {
         sentinels_.add_missing(answer);
-        epoch_.note_epoch_of(answer.source->name(), answer.service.epoch);
         if (answer.service.is_newer_than(newest->service)) newest = &answer;
     }
     const bool has_changed = follow(*newest);
     end_check();
     end_round(has_changed);
-    if (asks_again_ || owner_.has_waiting()) start();
+    if (asks_again_ || owner_.has_waiting() || is_refusing()) start();
 }
 
 // ---- The master
@@ -172,15 +174,13 @@ bool sentinel_locator::is_former_master(const named_master& named) {
            last_round_at() < nodes_[master_].endpoint().unreachable_at;
 }
 
-// The rounds continue, because nothing else shows when the refusal must end. The liveness check shows the
-// next round whether the master answers, even if the client makes no calls.
+// The liveness check shows the next round whether the master answers, even if the client makes no calls.
 void sentinel_locator::refuse(const sentinel_answer& answer, node_number former_master) {
-    asks_again_ = true;
     endpoint& master = nodes_[master_].endpoint();
     const bool has_answered = master.unreachable_at == never;
     master.start_liveness_check();
-    if (refusal_ == refusal_step::none) {
-        refusal_ = refusal_step::checking;
+    if (refusal_ < refusal_step::checks_master) {
+        refusal_ = refusal_step::checks_master;
         shorten_pauses();
         return;
     }
@@ -201,6 +201,7 @@ bool sentinel_locator::switch_master(const named_master& successor, std::vector<
     server.master_only = true;      // requests wait until it is the master
     server.unreachable_at = never;  // earlier attempts have not reached a master
     old_master_ = std::exchange(master_, successor.node);
+    refusal_ = refusal_step::none;
     route_change change;
     change.has_new_routes = true;
     if (old_master_ != no_node) {
@@ -222,8 +223,9 @@ void sentinel_locator::on_reported_failover(const failover& reported) {
                                  .epoch = reported.nodes.sentinel_epoch};
     nodes_.update();
     if (epoch_.refutes(successor, master_, loop_.now())) {
-        begin_check();  // the other loop may have believed a Sentinel that was cut off, or have found new
-                        // ones
+        // The other loop may have believed a Sentinel that was cut off, or have found new ones.
+        refusal_ = std::max(refusal_, refusal_step::doubts_report);
+        begin_check();
         return;
     }
     epoch_.confirm(successor, reported.noticed_at);
@@ -259,10 +261,10 @@ void sentinel_locator::on_message(std::string_view payload) {
     owner_.send_waiting();
 }
 
-void sentinel_locator::on_surveyed(const sentinel_answer& answer) {
+void sentinel_locator::on_surveyed(const sentinel_answer& answer, nanos asked_at) {
     const named_master named = master_in(answer);
     epoch_.note_epoch_of(answer.source->name(), named.epoch);
-    if (named.node == master_) epoch_.confirm(named, loop_.now());
+    if (named.node == master_) epoch_.confirm(named, asked_at);
 }
 
 void sentinel_locator::begin_check() {

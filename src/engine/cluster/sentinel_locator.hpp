@@ -41,7 +41,7 @@ public:
     void on_reported_failover(const failover& reported) override;
 
 private:
-    enum class refusal_step : std::uint8_t { none, checking, logged };
+    enum class refusal_step : std::uint8_t { none, doubts_report, checks_master, logged };
 
     // The questions
     void on_timer() override;
@@ -55,13 +55,15 @@ private:
     bool follow(const sentinel_answer& answer);
     named_master master_in(const sentinel_answer& answer);
     bool is_former_master(const named_master& named);
+    /// The rounds continue meanwhile, because nothing else shows when the refusal must end.
+    bool is_refusing() const noexcept { return refusal_ != refusal_step::none; }
     void refuse(const sentinel_answer& answer, node_number former_master);
     bool switch_master(const named_master& successor, std::vector<node_number> replicas = {});
     void end_check();
     // The announcements
     void on_message(std::string_view payload) override;
     void begin_check();
-    void on_surveyed(const sentinel_answer& answer);
+    void on_surveyed(const sentinel_answer& answer, nanos asked_at);
     void on_subscribed() override { start(); }
     void on_unsubscribed(const error& /*reason*/) override {}
 

@@ -189,6 +189,16 @@ def test_sentinel_that_hides_its_epoch_is_believed(deployment, client):
         wait_until(lambda: client.balance("alice") == 1000)
 
 
+def test_refusal_can_end_after_a_round_without_an_answer(deployment, client, caplog):
+    with paused(deployment.informed):
+        close_connections(deployment.successor)
+        wait_until(lambda: client.balance("alice") and REFUSAL in caplog.text)
+        with paused(deployment.cut_off):
+            read_for(client, 3)
+        hide_epoch(deployment.cut_off)
+        wait_until(lambda: client.balance("alice") == 1000)
+
+
 @pytest.mark.parametrize("end", ["stopped", "hangs", "is a replica"])
 def test_new_sentinels_name_another_master(deployment, client, start_server, end):
     new_master = start_server(port=0)
