@@ -199,8 +199,10 @@ def test_refusal_can_end_after_a_round_without_an_answer(deployment, client, cap
         wait_until(lambda: client.balance("alice") == 1000)
 
 
+@pytest.mark.parametrize("replaced", ["informed", "cut_off"])
 @pytest.mark.parametrize("end", ["stopped", "hangs", "is a replica"])
-def test_new_sentinels_name_another_master(deployment, client, start_server, end):
+def test_new_sentinels_name_another_master(deployment, client, start_server, end, replaced):
+    """At the address of `cut_off`, the epoch does not fall. Then only the master's state ends the refusal."""
     new_master = start_server(port=0)
     with redislock.Client(new_master.url) as direct:
         direct.init("alice", 500)
@@ -213,7 +215,7 @@ def test_new_sentinels_name_another_master(deployment, client, start_server, end
             stack.enter_context(paused(deployment.successor))
         else:
             assert send_command(deployment.successor.socket, f"REPLICAOF {HOST} {new_master.port}") == "OK"
-        start_sentinel(start_server, new_master, port=deployment.informed.port)
+        start_sentinel(start_server, new_master, port=getattr(deployment, replaced).port)
         assert client.withdraw("alice", 1, idempotency_key="next").balance == 499
 
 
