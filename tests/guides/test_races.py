@@ -1,6 +1,7 @@
 """docs/how-to/races.md, "PostgreSQL", and `race` with the drivers that the extra `test` does not contain."""
 
 import contextlib
+import re
 import time
 
 import pytest
@@ -97,12 +98,33 @@ def run(project, start_in_project):
     return run
 
 
+REPORT = """\
+no serial order gives these results and data
+
+  1  A  SELECT balance FROM accounts WHERE id = 1 -> 100
+  2      B  SELECT balance FROM accounts WHERE id = 1 -> 100
+  3      B  UPDATE accounts SET balance = 50 WHERE id = 1
+  4      B  COMMIT
+  5      B  returns None
+  6  A  UPDATE accounts SET balance = 70 WHERE id = 1
+  7  A  COMMIT
+  8  A  returns None
+
+  this run: A None, B None; accounts = (id: 1, balance: 70)
+  A then B: A None, B None; accounts = (id: 1, balance: 20)
+  B then A: A None, B None; accounts = (id: 1, balance: 20)
+
+Repeat it with order="AABBBBAA"
+"""
+
+
 def test_report_shows_that_both_callers_read_the_same_balance(run):
     output = run("pytest --noconftest -p no:django test_accounts.py")
     assert "no serial order gives these results and data" in output
     for caller in "AB":
         assert f"{caller}  SELECT balance FROM accounts WHERE id = 1 -> 100" in output
     assert "this run: A None, B None; accounts = (id: 1, balance: 70)" in output
+    assert REPORT in re.sub(r"(?m)^E( {7}(AssertionError: )?| *$)", "", output)
 
 
 @pytest.mark.timing
