@@ -20,6 +20,10 @@ def start_sentinel(start_server, master, *settings, port=0, **config):
     return start_server(port=port, config={"sentinel": lines, **config})
 
 
+def url_of(*sentinels):
+    return f"redis+sentinel://{','.join(f'{HOST}:{sentinel.port}' for sentinel in sentinels)}/{SERVICE}"
+
+
 def port_of_master(sentinel):
     return int(send_command(sentinel.socket, f"SENTINEL GET-MASTER-ADDR-BY-NAME {SERVICE}")[1])
 
