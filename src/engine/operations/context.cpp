@@ -149,7 +149,8 @@ result<exclusive_connection> connection_wait::await_resume() {
     if (interrupted_)
         return ctx_.interruption_error(
             *interrupted_,
-            "waiting for one of the exclusive connections; raise max_connections or lower the load");
+            "waiting for one of the exclusive connections; for many accounts, raise max_connections, but for "
+            "one hot account, use withdraw_lua");
     return std::move(connection_);
 }
 
