@@ -49,9 +49,11 @@ def restart_first_sentinel(request, deployment, start_server):
 
 
 @pytest.mark.timing
-def test_new_client_believes_two_sentinels(deployment, restart_first_sentinel, connect):
+@pytest.mark.parametrize("has_two_addresses", [False, True], ids=["one address", "two addresses"])
+def test_new_client_believes_two_sentinels(deployment, restart_first_sentinel, connect, has_two_addresses):
     wrong = restart_first_sentinel()
-    client = connect(deployment.url, timeout=2)
+    alias = f"localhost:{wrong.port}," if has_two_addresses else ""
+    client = connect(deployment.url.replace("://", f"://{alias}"), timeout=2)
     with paused(*deployment.sentinels[1:]):
         with paused(wrong):
             payment = in_background(lambda: client.withdraw("alice", 1))
@@ -77,7 +79,24 @@ def test_running_client_keeps_its_master(deployment, restart_first_sentinel, con
     assert "replaces the master" not in caplog.text
 
 
-# ---- A move to another deployment
+# ---- Two masters
+
+
+@pytest.mark.ci
+def test_acks_prevent_payments_on_the_master_of_a_cut_off_sentinel(start_server, connect):
+    former, master = (start_server(port=0) for _ in range(2))
+    informed = start_sentinel(start_server, master, f"config-epoch {SERVICE} 1")
+    cut_off = start_sentinel(start_server, former)
+    connect(former.url).init("alice", 1000)
+    connect(master.url).init("alice", 500)
+    client = connect(url_of(informed, cut_off), acks=1, timeout=30)
+    with paused(cut_off):
+        assert client.balance("alice") == 500
+    with paused(informed):
+        send_command(master.socket, "CLIENT KILL TYPE normal")
+        wait_until(lambda: client.balance("alice") == 1000)
+        with pytest.raises(redislock.NotReplicatedError):
+            client.withdraw("alice", 1)
 
 
 @pytest.mark.ci
