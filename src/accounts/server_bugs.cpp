@@ -25,6 +25,11 @@ constexpr auto known_bugs = std::to_array<affected_releases>({
     {server_bug::drop_imported_keys, "redis", {8, 4, 0}, {8, 12, 0}},
     {server_bug::migrate_to_wrong_database, "valkey", {9, 0, 0}, {9, 0, 7}},
     {server_bug::migrate_to_wrong_database, "valkey", {9, 1, 0}, {9, 1, 3}},
+    {server_bug::keep_truncated_change, "valkey", {7, 2, 0}, {7, 2, 15}},
+    {server_bug::keep_truncated_change, "valkey", {8, 0, 0}, {8, 0, 11}},
+    {server_bug::keep_truncated_change, "valkey", {8, 1, 0}, {8, 1, 10}},
+    {server_bug::keep_truncated_change, "valkey", {9, 0, 0}, {9, 0, 6}},
+    {server_bug::keep_truncated_change, "valkey", {9, 1, 0}, {9, 1, 2}},
 });
 
 // The databases that a replay selects inside MULTI and EXEC, as it does since 7.2. It starts in database 0.

@@ -17,6 +17,9 @@ enum class server_bug : std::uint8_t {
     replay_as_default_user,
     drop_imported_keys,         ///< https://github.com/redis/redis/issues/16176
     migrate_to_wrong_database,  ///< https://github.com/valkey-io/valkey/issues/4952
+    /// https://github.com/valkey-io/valkey/issues/4342. Only Valkey has fixed it, so only its releases are
+    /// listed.
+    keep_truncated_change,
 };
 
 using version_number = std::array<std::int64_t, 3>;

@@ -31,6 +31,7 @@ struct health_test : testing::Test {
     engine::fake_reactor reactor;
     std::uint32_t acks = 0;
     std::string cluster_databases = "1";
+    std::string load_truncated = "no";
     wire::reply last_dry_run = simple("OK");
 
     health_report report(const std::string& info, const std::string& save = "",
@@ -52,7 +53,7 @@ struct health_test : testing::Test {
         reactor.shared().answer({bulk(info), list({bulk("save"), bulk(save)}),
                                  list({bulk("cluster-require-full-coverage"), bulk(full_coverage)}),
                                  list({bulk("min-replicas-to-write"), bulk(min_replicas)}),
-                                 list({bulk("aof-load-truncated"), bulk("no")}),
+                                 list({bulk("aof-load-truncated"), bulk(load_truncated)}),
                                  list({bulk("appendfsync"), bulk("always")}),
                                  list({bulk("no-appendfsync-on-rewrite"), bulk("no")}),
                                  list({bulk("cluster-databases"), bulk(cluster_databases)})});
@@ -187,6 +188,21 @@ TEST_F(health_test, warns_about_cluster_databases_on_affected_releases) {
          {"valkey 8.1.9", "valkey 9.0.7", "valkey 9.1.3", "valkey 9.2.0", "redis 9.0.0"})
         EXPECT_EQ(on_cluster(release), strings{}) << release;
     EXPECT_EQ(report(info_of("valkey 9.1.0")).warnings, strings{}) << "not a cluster";
+}
+
+TEST_F(health_test, warns_about_aof_load_truncated_unless_the_release_has_the_fix) {
+    load_truncated = "yes";
+    for (const auto* release :
+         {"redis 6.2.6", "redis 8.12.2", "redis 9.2.0", "redis unknown", "kvrocks 9.2.0", "valkey 7.2.5",
+          "valkey 7.2.14", "valkey 8.0.0", "valkey 8.0.10", "valkey 8.1.0", "valkey 8.1.9", "valkey 9.0.0",
+          "valkey 9.0.5", "valkey 9.1.0", "valkey 9.1.1"}) {
+        const auto warnings = report(info_of(release)).warnings;
+        ASSERT_EQ(warnings.size(), 1U) << release;
+        EXPECT_TRUE(warnings[0].starts_with("aof-load-truncated")) << release;
+    }
+    for (const auto* release : {"valkey 7.2.15", "valkey 8.0.11", "valkey 8.1.10", "valkey 9.0.6",
+                                "valkey 9.1.2", "valkey 9.1.5", "valkey 9.2.2", "valkey 10.0.0"})
+        EXPECT_EQ(report(info_of(release)).warnings, strings{}) << release;
 }
 
 TEST_F(health_test, names_the_exception_from_min_replicas_on_affected_releases) {

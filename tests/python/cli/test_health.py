@@ -8,6 +8,7 @@ import redis
 from shared.cluster.server_changes import pause, resume
 from shared.processes import programs
 from shared.processes.command_line import FAULT, OK, REFUSED, invoke
+from shared.servers.server_version import truncates_safely
 from shared.timing.waiting import wait_until
 
 import redislock
@@ -162,7 +163,8 @@ def test_settings_that_cannot_be_read_are_named_without_a_warning(master, admin)
     admin.execute_command("ACL SETUSER app on >secret ~* +@all -config")
     url = master.url.replace("://", "://app:secret@")
     output = invoke("health", "--strict", "--url", url, code=OK).stdout
-    assert "to this user: aof-load-truncated, appendfsync, no-appendfsync-on-rewrite\n" in output
+    truncation = "" if truncates_safely() else "aof-load-truncated, "
+    assert f"to this user: {truncation}appendfsync, no-appendfsync-on-rewrite\n" in output
     assert lacks_replicas(f"{url}?acks=1")
 
 

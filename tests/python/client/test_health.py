@@ -6,6 +6,7 @@ import socket
 import threading
 
 import pytest
+from shared.servers.server_version import truncates_safely
 
 import redislock
 import redislock.asyncio
@@ -62,6 +63,8 @@ def test_report_of_each_backend(client, api_and_backend):
 )
 def test_warnings_about_server_settings(start_server, config, expected):
     report = check_health(start_server(config=config).url)
+    if truncates_safely():
+        expected = [word for word in expected if "aof-load-truncated" not in word]
     assert len(report.warnings) == len(expected)
     for warning, word in zip(report.warnings, expected, strict=True):
         assert word in warning

@@ -59,6 +59,13 @@ def require_atomic_migration():
     require_redis(8, 4, reason="atomic slot migration, which Valkey has since version 9")
 
 
+def truncates_safely() -> bool:
+    """Return whether the server may have `aof-load-truncated yes` without a warning of `health`."""
+    found = re.match(r"valkey-server (\d+\.\d+)\.(\d+)", find_server().describe())
+    fixes = {"7.2": 15, "8.0": 11, "8.1": 10, "9.0": 6, "9.1": 2}
+    return found is not None and int(found[2]) >= fixes.get(found[1], 0)
+
+
 def rule_against(command):
     """Return an ACL rule that forbids a command. Redis 6.2 can allow subcommands, but not forbid them."""
     if not command.startswith("client|"):
