@@ -23,13 +23,15 @@ from shared.examples.steps import MOVE
 from shared.processes import programs
 from shared.processes.command_line import OK, invoke
 from shared.relay.relay_steps import STREAM, changes
-from shared.servers.server_version import find_redis
+from shared.servers.server_version import find_redis, require_redis
 from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background
 
 import redislock.asyncio
+from redislock._servers.redis import ServerProgram, find_server, protects_cluster_bus
 
 [CLUSTER_CONF] = blocks(MOVE, "text")
+[BUS_SETTING] = re.findall(r"`(cluster-bus-.+?)`", MOVE)
 RELAY, AUDIT, HEALTH, EXPORT_URL = blocks(MOVE, "sh")
 # The procedure for each finding in the guide's table.
 ROWS = dict(re.findall(r"(?m)^\| (.+) \| \[(.+?)\]", MOVE))
@@ -56,6 +58,7 @@ class ClusterOperator(Operator):
         super().__init__(folder, count=8, server=server)
         self.pairs = [(self.master, self.replica)]  # each master with its replica
         self.relays = []
+        self._program = ServerProgram(server) if server else find_server()
         self._database, self._log = database, folder / "relays.log"
         self._failed_pair = self._added = ()
         self._findings = None
@@ -205,6 +208,8 @@ class ClusterOperator(Operator):
         for machine in self.pairs[0]:
             with (machine.etc / "redis.conf").open("a") as file:
                 file.write(CLUSTER_CONF)
+                if protects_cluster_bus(self._program):
+                    file.write(f"{BUS_SETTING}\n")
 
     def _copy_settings(self):
         text = (self.master.etc / "redis.conf").read_text()
@@ -395,14 +400,32 @@ def test_repeated_payments_count_once_after_an_interrupted_rebalancing(operator,
         interrupt_rebalancing(operator, remaining)
         repeating = in_background(repeat)
         try:
-            printed = operator.perform("If the rebalancing is interrupted", last=3)
+            printed = operator.perform("If the rebalancing is interrupted", last=4)
         finally:
             repaired.set()
         repeating.result(programs.LIMIT)
-        operator.perform("If the rebalancing is interrupted", first=4)
+        operator.perform("If the rebalancing is interrupted", first=5)
     pay_as_ann(operator, keys)
     check_each_payment_counts_once(operator, database, paid + customers.paid)
     assert printed.by("COUNTKEYSINSLOT") == "0\n"
+
+
+@pytest.mark.timeout(300)
+def test_repair_waits_for_an_atomic_migration_that_the_servers_continue(operator, database):
+    require_redis(8, 4, reason="CLUSTER MIGRATION")
+    if "valkey_version" in operator.run("redis-cli INFO", operator.master):
+        pytest.skip("Valkey lacks CLUSTER MIGRATION")
+    operator.move()
+    operator.add_master()
+    paid = pay_as_ann(operator, ["before"])
+    (source, _), (target, _) = operator.pairs
+    operator.run("redis-cli CONFIG SET rdb-key-save-delay 1000000", source)  # a second for each key
+    operator.run(f"redis-cli CLUSTER MIGRATION IMPORT {SLOT} {SLOT}", target)
+    operator.perform("If the rebalancing is interrupted", last=1)
+    assert operator.run("redis-cli GET 'redislock:{ann}:balance'", target) == f"{BALANCE - PRICE}\n"
+    operator.run("redis-cli CONFIG SET rdb-key-save-delay 0", source)
+    operator.perform("If the rebalancing is interrupted", first=4)
+    check_each_payment_counts_once(operator, database, paid)
 
 
 def stall_first_master(operator):

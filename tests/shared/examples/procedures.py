@@ -191,9 +191,9 @@ class Operator:
             return ""
         if step.kind == "stop":
             return self._stop(command, machine) if machine.runs() else ""
-        if step.kind == "wait":
+        if shows := {"wait": self._shows, "wait-for-values": self._shows_only}.get(step.kind):
             assert step.expected
-            return poll(lambda: self._shows(command, machine, step.expected))
+            return poll(lambda: shows(command, machine, step.expected))
         if step.kind == "start-or-repair":
             repair_step = steps_of(step.linked_title)[step.linked_number - 1]
             return self._start_or_repair(command, machine, repair_step)
@@ -214,6 +214,15 @@ class Operator:
         assert machine.runs(port_of(command)), (machine.root / "log").read_text()
         output = self.run(command, machine, check=False)
         return all(re.search(rf"\b{re.escape(text)}\b", output) for text in expected)
+
+    def _shows_only(self, command, machine, expected):
+        field, *values = expected
+        output = self.run(command, machine, check=False)
+        if output.startswith("ERR unknown subcommand"):
+            return True
+        found = re.findall(rf"(?m)^{field}\n(.*)", output)
+        assert found or not output.strip(), (command, output)
+        return set(found) <= set(values)
 
     def _places(self):
         """Return the machines of a step, by the place in its marker."""

@@ -6,6 +6,7 @@ decides what a test does. Commands, links and numbers come from the visible text
     run PLACE                 run the step's first command on the machines of `Operator._places`
     run-with-fallback PLACE   the same; if it prints the step's "quoted message", also run the second command
     wait PLACE                repeat the command until it prints each `code span` that follows it
+    wait-for-values PLACE     repeat it while the field of the next `code span` has a value besides the others
     stop PLACE                if the server runs, run the command, and wait until its process has ended
     start-or-repair PLACE     if the server exits, do the numbered step of the linked section, and start again
     follow                    perform the linked section
