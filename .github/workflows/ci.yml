@@ -62,6 +62,12 @@ jobs:
       - uses: astral-sh/setup-uv@36300bab3f61b84e19f32b6bd26b7897f3c7e951 # v10.4.2
         with:
           python-version: ${{ matrix.python }}
+      - name: Use Homebrew's clang, because Apple's is too old
+        if: runner.os == 'macOS'
+        run: |
+          brew install llvm
+          echo "CC=$(brew --prefix llvm)/bin/clang" >>"$GITHUB_ENV"
+          echo "CXX=$(brew --prefix llvm)/bin/clang++" >>"$GITHUB_ENV"
       - run: uv venv --managed-python --seed .venv
       # Without constraints.txt, to find the releases of other packages that break something.
       - run: tools/install-servers redis postgresql && . .venv/bin/activate && pip install '.[test]' && pytest tests
