@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import decimal
 import pickle
 import threading
 import time
@@ -202,6 +203,28 @@ def test_protocol_error_makes_the_outcome_unknown(bank):
 def test_result_must_be_a_bool(result):
     with pytest.raises(TypeError, match="must return True"):
         testing.check_strategy(lambda *_: result, bank=Bank(), **SHORT)
+
+
+@pytest.mark.parametrize("balance", [b"2", "2", (2,)])
+def test_balance_must_be_a_number(own_bank, balance):
+    own_bank.balance = lambda _user: balance
+    with pytest.raises(TypeError, match=r"bank\.balance must return an int.*not .*2"):
+        testing.check_strategy(own_bank.withdraw, bank=own_bank, **SHORT)
+
+
+def test_balance_may_be_a_decimal(own_bank):
+    own_bank.balance = lambda user: decimal.Decimal(own_bank.balances[user])
+    assert testing.check_strategy(own_bank.withdraw, bank=own_bank, **SHORT).consistency.passed
+
+
+def test_bank_must_not_be_async(own_bank):
+    client = redislock.asyncio.Client("memory://")
+    with pytest.raises(TypeError, match=r"bank\.balance must return an int.*blocking bank"):
+        testing.check_strategy(client.withdraw, bank=client, **SHORT)
+    asyncio.run(client.aclose())
+    own_bank.balance = lambda _user: asyncio.sleep(0)
+    with pytest.raises(TypeError, match=r"bank\.balance must return an int.*coroutine"):
+        testing.check_strategy(own_bank.withdraw, bank=own_bank, **SHORT)
 
 
 def test_check_without_a_successful_withdrawal_fails(own_bank):
