@@ -350,7 +350,8 @@ def wait_in_background(race, client, async_client):
                 await asyncio.sleep(0.05)
             await async_client.balance("ann")
 
-        race(start_call, start_call, **ONE_RUN)
+        with pytest.warns(RuntimeWarning, match="are deleted.*lock"):
+            race(start_call, start_call, setup=lambda: None, **ONE_RUN)
         wait_until(calls[0].done)
         return calls[0].result()
 

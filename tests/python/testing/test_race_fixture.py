@@ -38,13 +38,14 @@ def run_suite(tmp_path):
 def test_search_returns_its_number_of_runs_and_starts_each_without_data(race, r):
     sizes = []
     r.set("left over", 1)
-    runs = race(
-        lambda: r.incr("n"),
-        lambda: r.incr("n"),
-        setup=lambda: sizes.append(r.dbsize()),
-        faults=(),
-        timeout=LONG,
-    )
+    with pytest.warns(RuntimeWarning, match="are deleted.*: left over. Create them in setup="):
+        runs = race(
+            lambda: r.incr("n"),
+            lambda: r.incr("n"),
+            setup=lambda: sizes.append(r.dbsize()),
+            faults=(),
+            timeout=LONG,
+        )
     assert sizes == [0] * runs
     assert runs > 10
 
@@ -120,6 +121,22 @@ def test_it_works_in_a_running_event_loop(race, in_test_loop):
         loop.run_until_complete(test())
     finally:
         loop.close()
+
+
+@pytest.mark.parametrize(("has_setup", "error"), [(True, RuntimeError), (False, AssertionError)])
+def test_failure_in_a_running_event_loop_names_search_async(race, has_setup, error):
+    async def test():
+        ask = asyncio.get_running_loop().create_future  # like a client whose connection belongs to this loop
+        with pytest.raises(error, match=r"(?s)different loop.*await race\.search_async"):
+            race(ask, ask, setup=ask if has_setup else None, timeout=LONG)
+
+    asyncio.run(test(), loop_factory=asyncio.new_event_loop)
+
+
+def test_failure_without_a_running_event_loop_does_not_name_search_async(race, r):
+    with pytest.raises(AssertionError, match="check returned False") as failure:
+        race(*[lambda: r.incr("n")] * 2, check=lambda *_: False, timeout=LONG)
+    assert not hasattr(failure.value, "__notes__")
 
 
 @pytest.mark.parametrize(

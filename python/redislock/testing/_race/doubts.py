@@ -2,7 +2,7 @@
 
 import dataclasses
 import warnings
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import redislock
@@ -15,6 +15,10 @@ from redislock.testing._race.verdict import SerialRuns
 __tracebackhide__ = True  # pytest shows the report without these frames
 
 _LEFT_PLAN: Final = "a run could not follow its order, because the callers' commands vary"
+_DELETED: Final = (
+    "keys that exist before the search are deleted, so a lost update can pass: {}. Create them in setup=. "
+    "If the callers do not need them, delete them first, as with flushall()"
+)
 _NOT_COMPARED: Final = (
     "the binary values of {} differ between equal runs, so they were not compared. check= ends this warning"
 )
@@ -68,6 +72,7 @@ _REFUSALS: Final = (
 class Doubts:
     """Collects what may be wrong with the runs that have passed."""
 
+    deleted_keys: Sequence[str] = ()
     is_unmixed: bool = False
     left_plan: bool = False
     about_fault: str = ""
@@ -105,7 +110,8 @@ class Doubts:
 
     def texts(self, serial: SerialRuns, *, has_check: bool) -> list[str]:
         """Return all warnings, including those about the serial runs."""
-        texts = [_NOT_MIXED] * self.is_unmixed + [_LEFT_PLAN] * self.left_plan
+        texts = [describe_deletion(self.deleted_keys)] if self.deleted_keys else []
+        texts += [_NOT_MIXED] * self.is_unmixed + [_LEFT_PLAN] * self.left_plan
         if callers := serial.sometimes_silent():
             texts.append(_NOT_REPEATED.format(" and ".join(sorted(callers))))
         if not has_check and (names := serial.masked_numbers()):
@@ -117,6 +123,11 @@ class Doubts:
         if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
             texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
         return [*texts, *filter(None, [self._about_writers, self.about_fault])]
+
+
+def describe_deletion(keys: Sequence[str]) -> str:
+    """Return the warning that these keys are deleted."""
+    return _DELETED.format(printable(shorten(", ".join(keys), _MAX_DATA)))
 
 
 def warn(texts: Iterable[str], failure: Exception | None = None) -> None:
