@@ -1,6 +1,6 @@
 """How the records and the consistency check name accounts and stocks. Quotas are not checked."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from redislock import BudgetName
@@ -49,6 +49,26 @@ class Flow(NamedTuple):
 def name_first(budgets: Sequence[Budget]) -> str:
     """Return a text like ``the stock seat (and 2 more)``."""
     return f"{budgets[0]} (and {len(budgets) - 1:,} more)" if len(budgets) > 1 else str(budgets[0])
+
+
+def name_members(budgets: Iterable[Any]) -> list[str]:
+    """Return the names of the accounts, stocks and quotas in these arguments of a call, which can be tuples."""
+    names = []
+    for budget in budgets:
+        if type(budget) is str:
+            names.append(budget)
+        elif isinstance(budget, tuple):
+            names += name_members(budget)
+        elif isinstance(budget, BudgetName):
+            names.append(f"the {budget.kind} {budget.name}")
+        else:
+            names.append(str(enum_value(budget)))
+    return names
+
+
+def qualify(key: str, budgets: Iterable[Any]) -> str:
+    """Return a key together with its budgets, in any order. Other budgets can use the same key."""
+    return "\0".join([key, *sorted(name_members(budgets))])
 
 
 def to_budget(argument: Any) -> Budget | None:
