@@ -1,7 +1,7 @@
 """Reads the total of an account or a stock, even while thousands of its reservations expire."""
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import redislock
 from redislock import Client, OpenReservation, OpenReservations
@@ -12,8 +12,16 @@ _READ_TIMEOUT: Final = 120  # seconds to read the reservations of an account; th
 _PAGE: Final = 1000  # see `Client.reservations`
 
 
-def read_total(client: Balances, user: Any) -> int | None:
-    """Return the balance plus the open reservations.
+class Total(NamedTuple):
+    """A balance plus its open reservations."""
+
+    amount: int | None
+    """None if the budget does not exist."""
+    reserved: int = 0
+
+
+def read_total(client: Balances, user: Any) -> Total:
+    """Return the total of an account or a stock.
 
     A reading of several pages returns the balance at its start, and can miss reservations that expire while
     it runs. So the total is its balance, plus those reservations of the previous reading that were still open
@@ -21,19 +29,19 @@ def read_total(client: Balances, user: Any) -> int | None:
     account. So the next reading must give the same total.
     """
     if not isinstance(client, Client):
-        return client.balance(user)
+        return Total(client.balance(user))
     previous: Sequence[OpenReservation] = ()
     previous_total = None
     for _ in range(_MAX_READS):
         found = _read_reservations(client, user)
         if found.balance is None:
-            return None
+            return Total(None)
         if len(found.open) < _PAGE:  # one page comes from one moment
-            return found.balance + found.reserved
+            return Total(found.balance + found.reserved, found.reserved)
         if previous:
             total = found.balance + _sum_still_open(previous, found.open)
             if total == previous_total:
-                return total
+                return Total(total, total - found.balance)
             previous_total = total
         previous = found.open
     raise ConsistencyError(f"the reservations of {user} keep changing")

@@ -1,5 +1,7 @@
 """The check compares the entries of a history after naive calls, unless a correct run leaves gaps in it."""
 
+import re
+
 import pytest
 from shared.locust.locust_runs import buyer, in_one_and_two_processes, needs_locust, run_locust
 from shared.locust.locust_site import START
@@ -8,6 +10,8 @@ from shared.processes import fork_server
 import redislock
 
 pytestmark = needs_locust
+
+RESERVED = r"passed, but [\d,]+ stayed reserved on ann"
 
 # In each pair, both calls read the same balance. So one deposit and one withdrawal are lost.
 LOSSES_THAT_CANCEL = """
@@ -46,13 +50,13 @@ def test_protected_naive_calls_pass(run_task, processes):
 @pytest.mark.parametrize("client", ["self.client", "self.make_client(self.environment)"])
 def test_reservations_are_no_loss(run_task, processes, client):
     task = locked(f"{client}.reserve('ann', 7, uuid.uuid4(), hold=600)")
-    assert run_task(task, *processes).check == "passed"
+    assert re.fullmatch(RESERVED, run_task(task, *processes).check)
 
 
 @pytest.mark.parametrize("client", ["application", "redislock.Client()"])
 def test_reservations_of_any_client_in_the_process_are_no_loss(run_task, client):
     task = locked(f"{client}.reserve('ann', 7, uuid.uuid4(), hold=600)")
-    assert run_task(task, more="application = redislock.Client()").check == "passed"
+    assert re.fullmatch(RESERVED, run_task(task, more="application = redislock.Client()").check)
 
 
 @pytest.mark.ci
