@@ -4,9 +4,11 @@ import json
 import time
 from datetime import UTC, datetime
 from importlib.resources import files
+from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import gevent
+from locust.env import Environment
 from locust.runners import WORKER_REPORT_INTERVAL, MasterRunner
 
 from redislock._base.text import brief_duration
@@ -16,7 +18,7 @@ from redislock.locust._run import Run
 
 _LIVE_SAMPLES: Final = 900  # seconds; the page requests all of them again in each second
 _LONG_WAIT: Final = 1.5  # seconds; by default, the strategy lock waits for one
-_SAME_TIME: Final = 0.1  # seconds; an earlier reset of the statistics is not mentioned
+_SAME_TIME: Final = 0.1  # seconds; smaller differences in the duration are not mentioned
 
 
 def sample_each_second(run: Run) -> NoReturn:
@@ -62,15 +64,28 @@ def live_check(run: Run) -> str:
     return run.conclusion or ("at the end of the run" if run.running and run.budgets else "")
 
 
-def saved_page(run: Run) -> str:
+def saved_page(run: Run, exit_code: int | None) -> str:
     """Return the page with the data of a whole run. It needs no server and no other file."""
-    return _render(_data(run, run.final_conclusion, run.results.samples(time.time())))
+    data = _data(run, run.final_conclusion, run.results.samples(time.time()))
+    if exit_code != 0:
+        data |= {"passed": False, "failure": _describe_failure(run, exit_code)}
+    return _render(data)
+
+
+def _describe_failure(run: Run, exit_code: int | None) -> str:
+    if exit_code is None:
+        return "Locust has ended without its usual shutdown; see its log."
+    text = f"The run has failed, with exit code {exit_code}."
+    if run.has_failed_check:  # the next line of the page says why
+        return text
+    failures = run.environment.stats.total.num_failures
+    return f"{text} Failed requests: {failures:,}." if failures else f"{text} See Locust's output."
 
 
 def _data(run: Run, check: str, samples: list[dict[str, Any]]) -> dict[str, Any]:
     drawn = {name for sample in samples for name in sample["ok"]}
     return {
-        "locustfile": run.environment.locustfile or "Locust",
+        "locustfile": _name_locustfiles(run.environment),
         "facts": _facts(run),
         "running": run.running,
         "passed": bool(check and run.check),
@@ -83,6 +98,17 @@ def _data(run: Run, check: str, samples: list[dict[str, Any]]) -> dict[str, Any]
     }
 
 
+def _name_locustfiles(environment: Environment) -> str:
+    """Return the locustfiles that define the users of the run, or all if that is not known."""
+    given = [Path(name) for name in environment.parsed_locustfiles or ()]
+    modules = {user_class.__module__ for user_class in environment.user_classes}
+    is_known = modules <= {file.stem for file in given}
+    used = [file for file in given if file.stem in modules] if is_known else given
+    if used == given[:1]:
+        return environment.locustfile or "Locust"
+    return ", ".join(file.name for file in used)
+
+
 def _facts(run: Run) -> list[tuple[str, str]]:
     """Return what was measured, for the heading. A list, because Flask would sort a dict."""
     if not run.id:
@@ -92,6 +118,8 @@ def _facts(run: Run) -> list[tuple[str, str]]:
     duration = brief_duration(end - start)
     if start + _SAME_TIME < run.results.begin < end:
         duration += f", of which the table has the last {brief_duration(end - run.results.begin)}"
+    if (overtime := run.results.last_success - end) > _SAME_TIME:
+        duration += f"; the rates count up to {brief_duration(overtime)} more, for calls that ended after the stop"
     return [
         ("Date", f"{datetime.fromtimestamp(start, UTC):%Y-%m-%d %H:%M:%S} UTC"),
         ("Users (peak)", f"{run.most_users:,}"),

@@ -54,8 +54,8 @@ def run_task(request, user):
 
     def run_task(task, *arguments, accounts=None, more="", **options):
         source = buyer(task, {"ann": START} if accounts is None else accounts, more)
-        options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user} | options
-        return run_locust(*arguments, file=None, source=source, **options)
+        options = {"file": None, "REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user} | options
+        return run_locust(*arguments, source=source, **options)
 
     return run_task
 
