@@ -395,6 +395,10 @@ def test_edit_keeps_the_arguments_of_the_run(start, browser, user):
     assert not site.post("/swarm", user_count=2, spawn_rate=2, strategies="watch,lua")["success"]
     assert "--max-contenders" in site.post("/swarm", user_count=2, spawn_rate=2, max_contenders=8)["message"]
     assert "--key-prefix" in site.post("/swarm", user_count=2, spawn_rate=2, key_prefix="")["message"]
+    edits = dict.fromkeys(("withdraw_amount", "amount_jitter", "init_balance", "max_retries"), 7)
+    for name, value in (edits | {"user_id": "ot her"}).items():
+        refused = site.post("/swarm", user_count=2, spawn_rate=2, **{name: value})
+        assert re.match(f"--{name.replace('_', '-')} .*Stop", refused["message"])
     assert site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua, watch")["success"]
     wait_until(lambda: site.get("/stats/requests")["user_count"] == 2)
     site.post("/stop")
