@@ -1,7 +1,7 @@
-"""A bank as a load test: `locust -f locust/bank.py --headless -u 64 -r 64 --strategy lua`.
+"""A bank as a load test: `locust -f locust/bank.py --headless --strategy lua`.
 
-When all users have started, each makes the payments in PLAN once. Then the run compares the final balances
-with the expected ones, and ends. With `--strategy naive`, they differ, and the exit code is 1.
+When all users (by default 40) have started, each makes the payments in PLAN once. Then the run compares the
+final balances with the expected ones, and ends. With `--strategy naive`, they differ, and the exit code is 1.
 It is also 1 if the run is stopped before this comparison.
 --processes and the web UI can be used.
 The server is that of `--host redis://…` or REDISLOCK_URL.
@@ -28,8 +28,9 @@ finished: list[Message] = []  # one from each customer of this run, in the maste
 
 
 @events.init_command_line_parser.add_listener
-def add_strategy(parser: Any) -> None:
+def add_options(parser: Any) -> None:
     parser.add_argument("--strategy", choices=["lua", "lock", "watch", "naive"], default="lua")
+    parser.set_defaults(num_users=40, spawn_rate=40)  # with Locust's single user, even naive would pass
 
 
 class Customer(RedisLockUser):

@@ -1,11 +1,12 @@
-"""A sale as a load test: `locust -f locust/sale.py --headless -u 40 -r 40 --strategy lua`.
+"""A sale as a load test: `locust -f locust/sale.py --headless --strategy lua`.
 
-When all users have started, each orders one of 10 items once. Then the run ends, and prints how many were
-sold and refused. With `--strategy naive`, more than 10 are sold, and the exit code is 1.
+When all users (by default 40) have started, each orders one of 10 items once. Then the run ends, and prints
+how many were sold and refused. With `--strategy naive`, more than 10 are sold, and the exit code is 1.
 --processes and the web UI can be used.
 The server is that of `--host redis://…` or REDISLOCK_URL.
 """
 
+import logging
 from collections import Counter
 from typing import Any, ClassVar
 from uuid import uuid4
@@ -15,19 +16,22 @@ from gevent.event import Event
 from locust import constant, events, task
 from locust.env import Environment
 from locust.rpc import Message
+from locust.runners import WorkerRunner
 
 from redislock.locust import RedisLockUser
 
 ITEM = "sale-seat"
 LEVEL = 10
 
+logger = logging.getLogger("sale")  # the web UI shows it in the tab "Logs"
 all_started = Event()
 statuses = Counter[str]()  # of this run's buyers, in the master or the only process
 
 
 @events.init_command_line_parser.add_listener
-def add_strategy(parser: Any) -> None:
+def add_options(parser: Any) -> None:
     parser.add_argument("--strategy", choices=["lua", "lock", "watch", "naive"], default="lua")
+    parser.set_defaults(num_users=40, spawn_rate=40)  # with Locust's single user, even naive would pass
 
 
 class Buyer(RedisLockUser):
@@ -65,6 +69,12 @@ def begin_run(**_: object) -> None:
 @events.test_stopping.add_listener  # after a stop during the ramp-up, no user may wait any longer
 def let_users_begin(**_: object) -> None:
     all_started.set()
+
+
+@events.test_stopping.add_listener
+def warn_of_too_few_buyers(environment: Environment, **_: object) -> None:
+    if environment.runner.user_count <= LEVEL and not isinstance(environment.runner, WorkerRunner):
+        logger.warning("the sale has proved nothing, because it needs more than %d buyers", LEVEL)
 
 
 @events.init.add_listener

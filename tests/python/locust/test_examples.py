@@ -109,6 +109,23 @@ def test_naive_example_fails_with_one_new_user_per_second(server, user, processe
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize(("file", "check"), [("sale.py", "sale-seat: sold "), ("bank.py", "lost ")])
+def test_naive_example_fails_with_its_default_users(server, user, file, check):
+    options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": False, "code": 1}
+    run = run_locust("--strategy", "naive", file=file, users=None, **options)
+    assert run.check.startswith(check)
+    assert "Ramping to 40 users at a rate of 40" in run.log
+
+
+@pytest.mark.ci
+@in_one_and_two_processes
+def test_sale_with_no_more_buyers_than_items_says_so(server, user, processes):
+    options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": False}
+    run = run_locust(*processes, file="sale.py", users=10, **options)
+    assert run.log.count("proved nothing") == 1
+
+
+@pytest.mark.ci
 def test_stop_during_the_ramp_up_ends_the_sale_at_once(server, user):
     options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": False}
     run = run_locust("-r", "1", "-t", "2s", "--stop-timeout", "30", file="sale.py", users=40, **options)
