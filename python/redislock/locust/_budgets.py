@@ -52,7 +52,7 @@ def name_first(budgets: Sequence[Budget]) -> str:
 
 
 def name_members(budgets: Iterable[Any]) -> list[str]:
-    """Return the names of the accounts, stocks and quotas in these arguments of a call, which can be tuples."""
+    """Return the names of the accounts, stocks and quotas in these budgets, which can be tuples."""
     names = []
     for budget in budgets:
         if type(budget) is str:

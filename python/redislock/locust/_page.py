@@ -119,7 +119,9 @@ def _facts(run: Run) -> list[tuple[str, str]]:
     if start + _SAME_TIME < run.results.begin < end:
         duration += f", of which the table has the last {brief_duration(end - run.results.begin)}"
     if (overtime := run.results.last_success - end) > _SAME_TIME:
-        duration += f"; the rates count up to {brief_duration(overtime)} more, for calls that ended after the stop"
+        duration += (
+            f"; the rates count up to {brief_duration(overtime)} more, for calls that ended after the stop"
+        )
     return [
         ("Date", f"{datetime.fromtimestamp(start, UTC):%Y-%m-%d %H:%M:%S} UTC"),
         ("Users (peak)", f"{run.most_users:,}"),
