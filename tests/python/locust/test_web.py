@@ -424,6 +424,10 @@ def test_each_run_of_an_example_counts_anew(start, browser, user, processes, fil
     source += "print = functools.partial(print, flush=True)\n"
     arguments = ("--processes", str(processes)) if processes else ()
     site = start("--key-prefix", user, *arguments, source=source)
+    browser.get(site.url)
+    for name in ("userCount", "spawnRate"):
+        (field,) = wait_until(lambda name=name: browser.find_elements("name", name))
+        assert field.get_attribute("value") == "40"
     for runs, (strategy, users) in enumerate([("naive", 40), ("lua", 14)], 1):
         wait_for_workers(site, processes)
         site.post("/swarm", user_count=users, spawn_rate=users, strategy=strategy)
