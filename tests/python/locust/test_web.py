@@ -395,6 +395,10 @@ def test_edit_keeps_the_arguments_of_the_run(start, browser, user):
     assert not site.post("/swarm", user_count=2, spawn_rate=2, strategies="watch,lua")["success"]
     assert "--max-contenders" in site.post("/swarm", user_count=2, spawn_rate=2, max_contenders=8)["message"]
     assert "--key-prefix" in site.post("/swarm", user_count=2, spawn_rate=2, key_prefix="")["message"]
+    edits = dict.fromkeys(("withdraw_amount", "amount_jitter", "init_balance", "max_retries"), 7)
+    for name, value in (edits | {"user_id": "ot her"}).items():
+        refused = site.post("/swarm", user_count=2, spawn_rate=2, **{name: value})
+        assert re.match(f"--{name.replace('_', '-')} .*Stop", refused["message"])
     assert site.post("/swarm", user_count=2, spawn_rate=2, strategies="lua, watch")["success"]
     wait_until(lambda: site.get("/stats/requests")["user_count"] == 2)
     site.post("/stop")
@@ -420,6 +424,10 @@ def test_each_run_of_an_example_counts_anew(start, browser, user, processes, fil
     source += "print = functools.partial(print, flush=True)\n"
     arguments = ("--processes", str(processes)) if processes else ()
     site = start("--key-prefix", user, *arguments, source=source)
+    browser.get(site.url)
+    for name in ("userCount", "spawnRate"):
+        (field,) = wait_until(lambda name=name: browser.find_elements("name", name))
+        assert field.get_attribute("value") == "40"
     for runs, (strategy, users) in enumerate([("naive", 40), ("lua", 14)], 1):
         wait_for_workers(site, processes)
         site.post("/swarm", user_count=users, spawn_rate=users, strategy=strategy)
