@@ -222,3 +222,68 @@ def test_refund_returns_the_money_if_the_stock_was_deleted(cli, shop, user):
     stock.delete()
     check(cli("refund", "USER", "order", *UNDO, *WITH_PATTERNS), REFUSED, f"partial: {user} got 30 back; ")
     assert (stock.level(), shop.balance(user)) == (None, 100)
+
+
+# --- tuples
+
+
+@pytest.fixture
+def own(application, user):
+    """A tuple: a coupon with 40, and the account `user` with 100."""
+    application.init(f"{user}-promo", 40)
+    return f"{user}-promo", user
+
+
+def name_of(members):
+    return f"the tuple ({', '.join(map(str, members))})"
+
+
+@pytest.mark.parametrize("amount", [30, 50], ids=["the first member pays", "both pay"])
+def test_outcome_has_the_sums_of_a_tuple(cli, application, own, amount):
+    outcome = ("outcome", "USER", "s1")
+    reservation = application.reserve(own, amount, "s1", hold=600)
+    check(cli(*outcome), OK, f"ok: s1 has reserved {amount} of {name_of(own)} for another ")
+    reservation.confirm()
+    charged = f"ok: s1 changed the balance of {name_of(own)} by -{amount} to {140 - amount}"
+    check(cli(*outcome), OK, f"{charged}\n")
+    cli("refund", "USER", "s1", "20", *UNDO, code=OK)
+    check(cli(*outcome), OK, f"{charged}; 20 refunded\n")
+
+
+def test_outcome_tells_a_tuple_from_the_other_budgets(cli, application, user):
+    members, seller = (application.quota(user, 40, None), user), f"{user}-bob"
+    application.init(seller, 0)
+    assert application.move({members: -50, seller: 50}, idempotency_key="m")
+    check(cli("outcome", "USER", "m"), OK, f"ok: m changed the balance of {name_of(members)} by -50 to 90\n")
+    check(cli("outcome", seller, "m"), OK, f"ok: m changed the balance of {seller} by +50 to 50\n")
+
+
+def test_outcome_of_a_refused_tuple(cli, application, own):
+    assert not application.move({own: -141}, idempotency_key="m")
+    expected = f"insufficient: m changed nothing; the balance of {name_of(own)} was 140\n"
+    check(cli("outcome", "USER", "m"), REFUSED, expected)
+
+
+@pytest.mark.parametrize("command", [["outcome"], ["refund", *UNDO]], ids=["outcome", "refund"])
+def test_first_member_of_a_tuple_gets_the_advice_to_name_the_last(cli, application, own, command):
+    assert application.move({own: -30}, idempotency_key="m")
+    assert "name its last member" in cli(*command, own[0], "m", code=REFUSED).output
+
+
+@pytest.mark.parametrize("named", ["USER", "USER-bob"])
+@pytest.mark.parametrize(("other", "status"), [(-5, "partial"), (30, "missing")], ids=["charge", "transfer"])
+def test_refund_does_not_guess_which_member_has_ended(cli, application, user, own, named, other, status):
+    application.init(f"{user}-bob", 5)
+    assert application.move({own: -30, f"{user}-bob": other}, idempotency_key="m")
+    application.delete(own[0])
+    text = cli("refund", named, "m", *UNDO, code=REFUSED).stdout
+    assert text.startswith(status)
+    assert f"a member of {name_of(own)} no longer exists" in text
+
+
+def test_refused_refund_does_not_blame_the_last_member(cli, application, own):
+    assert application.move({own: -30}, idempotency_key="m")
+    too_much = cli("refund", "USER", "m", "31", *UNDO)
+    check(too_much, REFUSED, f"insufficient: less is left of what {name_of(own)} has paid")
+    application.init(own[0], 2**53 - 1)
+    check(cli("refund", "USER", "m", *UNDO), REFUSED, "overflow: a balance would exceed")
