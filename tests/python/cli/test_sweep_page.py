@@ -162,6 +162,31 @@ def test_page_of_an_open_loop_says_why_it_recommends_nothing(compare, tmp_path):
     assert "<dt>max_retries</dt><dd>7</dd>" in text
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("strategies", ["atomic", "lua,atomic"])
+@pytest.mark.parametrize(
+    ("name", "durability"), [("sqlite", "journal_mode wal"), ("postgresql", "fsync off")]
+)
+def test_each_server_has_its_own_version_and_durability(
+    compare, request, tmp_path, strategies, name, durability
+):
+    pytest.importorskip("redislock.sql")
+    url = f"sqlite:///{tmp_path}/a&b.db" if name == "sqlite" else request.getfixturevalue("postgres").url
+    files = {kind: tmp_path / f"{kind}.svg" for kind in ("json", "html", "plot")}
+    outputs = (f"--{kind}={file}" for kind, file in files.items())
+    terminal = compare("--strategies", strategies, "--sql-url", url, "--users", "2", *outputs, count=8).stdout
+    facts, text, chart = (file.read_text(encoding="utf-8") for file in files.values())
+    database, with_redis = json.loads(facts)["database"], "lua" in strategies
+    assert database["description"] in terminal
+    assert html.escape(database["description"]) in text
+    rows = dict(re.findall("<dt>(.*)</dt><dd>(.*)</dd>", text))
+    assert rows["database"].startswith(f"{name} {database['version']}, primary; {durability}")
+    assert rows["database"].endswith("for a query")
+    assert f"{name} {database['version']}" in chart
+    assert text.count("append-only file") == text.count("PING") == with_redis
+    assert bool(json.loads(facts)["server"]["persistence"]) == with_redis
+
+
 # --- in a browser (luminance and contrast as WCAG defines them)
 
 
