@@ -107,7 +107,8 @@ def test_appendfsync_is_recorded_if_the_server_tells_it(compare, start_server, o
     page = out.with_suffix(".html")
     compare("--strategies", "lua", "--json", out, "--html", page, url=server.url, count=16)
     assert read(out)["server"]["persistence"]["appendfsync"] == recorded
-    assert f"append-only file on, appendfsync {recorded or 'unknown'}," in page.read_text(encoding="utf-8")
+    expected = "appendfsync always, save off" if recorded else "appendfsync unknown, save unknown"
+    assert f"append-only file on, {expected};" in page.read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("variables", [{}, TERMINAL, NARROW], ids=["pipe", "terminal", "narrow"])
@@ -273,20 +274,36 @@ def test_exit_code_of_a_loss_takes_precedence_over_a_failed_file(compare, on_pro
 # --- files of an earlier comparison
 
 
-@pytest.mark.parametrize(
-    ("arguments", "code"),
-    [
-        ("--users 0", USAGE),
-        ("--duration 0", USAGE),  # the parser refuses this
-        ("--url redis://127.0.0.1:1", FAULT),
-    ],
-)
-def test_failed_start_leaves_no_file_of_an_earlier_comparison(compare, tmp_path, arguments, code):
+@pytest.fixture
+def earlier_files(tmp_path):
+    """The options for four files that exist."""
     files = {name: tmp_path / f"{name}.svg" for name in ("json", "csv", "html", "plot")}
     for file in files.values():
         file.write_text("passed", encoding="utf-8")
-    compare(*arguments.split(), *(f"--{name}={file}" for name, file in files.items()), code=code)
+    return [f"--{name}={file}" for name, file in files.items()]
+
+
+def test_failed_start_leaves_no_file_of_an_earlier_comparison(compare, tmp_path, earlier_files):
+    compare(*earlier_files, url="redis://127.0.0.1:1", code=FAULT)
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "--strategies lau",
+        "--users 6x",
+        "--duration 0",  # the parser refuses this
+        "--plot chart.pgn",
+        "--url redsi://localhost",
+        "--url memory:// --processes 2",
+        "--acks 1",
+    ],
+)
+def test_wrong_option_leaves_the_files_of_an_earlier_comparison(compare, tmp_path, earlier_files, arguments):
+    result = compare(*earlier_files, *arguments.split(), url=None, code=USAGE)
+    assert arguments.split()[-2] in error_message(result, USAGE)
+    assert [file.read_text(encoding="utf-8") for file in tmp_path.iterdir()] == ["passed"] * 4
 
 
 def test_link_to_an_earlier_file_stays(compare, out):
