@@ -175,6 +175,19 @@ def test_error_names_the_module_and_the_plain_base_of_a_refused_type(blocking_cl
     assert re.findall(r"subclass of (\w+)", str(caught.value)) == ([base] if base else [])
 
 
+def test_error_says_what_to_return_instead_of_a_result(blocking_client, user):
+    blocking_client.init(user, 10)
+    once = blocking_client.once(user, ttl=60)
+    for _ in range(2):
+        with pytest.raises(TypeError, match=r"plain values, such as result\.status"):
+            once.run(lambda: blocking_client.withdraw(user, 3))
+    assert blocking_client.balance(user) == 7
+    once.forget()
+    for _ in range(2):
+        assert once.run(lambda: blocking_client.withdraw(user, 3).status).value == "ok"
+    assert blocking_client.balance(user) == 4
+
+
 # ---- Codecs
 
 
