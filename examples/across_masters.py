@@ -71,7 +71,9 @@ def order(payment_id: str, buyer: str, sku: str, quantity: int, price: int) -> s
     check_arguments(payment_id, quantity=quantity, price=price)
     if load(payment_id) is None:
         # Redis does not store a refusal of `reserve`. So it must come before the row, and before any charge.
-        is_reserved = exists(buyer) and client.reserve(client.stock(sku), quantity, f"get:{payment_id}")
+        is_reserved = exists(buyer) and client.reserve(
+            client.stock(sku), amount=quantity, request_id=f"get:{payment_id}"
+        )
         status = "pending" if is_reserved else "refused"
         save(Payment(payment_id, status, time.time(), buyer, price, sku=sku, quantity=quantity))
     check_same(payment_id, payer=buyer, amount=price, sku=sku, quantity=quantity)

@@ -3,6 +3,7 @@
 test_recipes.py also kills each statement of these snippets after each of its calls.
 """
 
+import ast
 import itertools
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +11,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
-from shared.examples.recipes import DAY, section
+from shared.examples.recipes import DAY, TOP, section
 
 from redislock import Client, IdempotencyMismatchError, ReservationError
 
@@ -269,6 +270,62 @@ def test_job_of_the_page_grants_the_next_month_before_it_begins(recipes, client)
     client.init(paid, 5_000)
     next_month = page.credits_of(page.user, page.month_start(page.today, 1))
     assert client.reserve(next_month, 1_800, "at midnight").confirm().amounts[paid] == 0
+
+
+STACK = ("job:1", "job:2", "job:3")
+
+
+@pytest.fixture
+def stacked(recipes, client):
+    """Work that has reserved 100 three times, and has lasted longer than one `hold`. Nothing else is left."""
+    client.init("ann", 300)
+    for count, request_id in enumerate(STACK):
+        assert client.reserve("ann", amount=100, request_id=request_id, hold=600)
+        assert all(client.extend("ann", earlier, hold=600) for earlier in STACK[:count])
+        recipes.pass_time(400)
+        assert not client.withdraw("ann", 301 - 100 * (count + 1))  # no reservation has returned
+
+
+def spend_the_rest(client):
+    """Be another caller, and return what it has got."""
+    rest = client.balance("ann")
+    return rest if rest and client.withdraw("ann", rest) else 0
+
+
+@pytest.mark.usefixtures("stacked")
+@pytest.mark.parametrize("parts", [(0, 0, 0), (100, 50, 0), (100, 100, 100)])
+@pytest.mark.parametrize("killed_after", [1, 2, 3])
+def test_stacked_reservations_pay_the_whole_price_once(client, parts, killed_after):
+    def confirm(count):
+        for request_id, part in list(zip(STACK, parts, strict=True))[:count]:
+            assert client.confirm("ann", request_id, amount=part)
+            yield spend_the_rest(client)
+
+    spent = sum(confirm(killed_after))
+    assert all(client.reserve("ann", amount=100, request_id=request_id).replayed for request_id in STACK)
+    assert spent + sum(confirm(len(STACK))) == 300 - sum(parts)
+    with pytest.raises(IdempotencyMismatchError):
+        client.confirm("ann", STACK[0], amount=parts[0] + 1)
+
+
+@pytest.mark.usefixtures("stacked")
+def test_cancelling_stacked_reservations_lets_another_caller_take_the_money(client):
+    assert all(client.cancel("ann", request_id) for request_id in STACK[1:])
+    assert spend_the_rest(client) == 200
+    assert client.confirm("ann", STACK[0], amount=150).shortfall == 50
+
+
+def test_guides_pass_the_amount_by_name():
+    """`reserve` takes it before the id, and `confirm` after it."""
+    calls = [
+        node
+        for page in (TOP / "docs/how-to").glob("*.md")
+        for code in re.findall(r"(?ms)^```python\n(.*?)^```", page.read_text(encoding="utf-8"))
+        for node in ast.walk(ast.parse(code))
+        if isinstance(node, ast.Call) and getattr(node.func, "attr", "") in ("reserve", "confirm")
+    ]
+    assert calls
+    assert [ast.unparse(call) for call in calls if len(call.args) > 2] == []
 
 
 def test_bought_credits_pay_while_a_reservation_holds_the_allowance(client):
