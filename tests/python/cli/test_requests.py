@@ -287,3 +287,8 @@ def test_refused_refund_does_not_blame_the_last_member(cli, application, own):
     check(too_much, REFUSED, f"insufficient: less is left of what {name_of(own)} has paid")
     application.init(own[0], 2**53 - 1)
     check(cli("refund", "USER", "m", *UNDO), REFUSED, "overflow: a balance would exceed")
+
+
+def test_refund_of_a_refused_request_does_not_call_it_unknown(cli, application, own):
+    assert not application.move({own: -141}, idempotency_key="m")
+    check(cli("refund", "USER", "m", *UNDO), REFUSED, f"missing: m of {own[-1]} was refused")
