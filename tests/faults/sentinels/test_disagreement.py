@@ -50,7 +50,10 @@ def restart_first_sentinel(request, deployment, start_server):
 
 @pytest.mark.timing
 @pytest.mark.parametrize("has_two_addresses", [False, True], ids=["one address", "two addresses"])
-def test_new_client_believes_two_sentinels(deployment, restart_first_sentinel, connect, has_two_addresses):
+def test_new_client_believes_two_sentinels(
+    deployment, restart_first_sentinel, connect, caplog, has_two_addresses
+):
+    caplog.set_level("INFO", "redislock")
     wrong = restart_first_sentinel()
     alias = f"localhost:{wrong.port}," if has_two_addresses else ""
     client = connect(deployment.url.replace("://", f"://{alias}"), timeout=2)
@@ -61,6 +64,7 @@ def test_new_client_believes_two_sentinels(deployment, restart_first_sentinel, c
         time.sleep(0.03)  # the wrong answer is the first one
     assert payment.result(30)
     assert balance_on(deployment.master) == 999
+    assert "replaces the master" not in caplog.text
 
 
 @pytest.mark.timing
