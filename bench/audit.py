@@ -14,9 +14,9 @@ import redis
 import sqlalchemy as sa
 
 from bench.many_accounts import time_command
-from redislock._relay.database import Database
-from redislock._relay.schema import account_changes
-from redislock._servers.postgres import isolated_url
+from redislock._tools.relay.database import Database
+from redislock._tools.relay.schema import account_changes
+from redislock._tools.servers.postgres import isolated_url
 from redislock.testing import TemporaryPostgres, TemporaryServer
 
 ACCOUNTS: Final = 1000

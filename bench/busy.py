@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from bench.job import Job
-from redislock._servers.proxy import Proxy
-from redislock._servers.redis import HOST
-from redislock._servers.resp import Stream
+from redislock._tools.servers.proxy import Proxy
+from redislock._tools.servers.redis import HOST
+from redislock._tools.servers.resp import Stream
 
 PROCESSES: Final = 2
 DELAY: Final = 0.0002

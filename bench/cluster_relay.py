@@ -15,7 +15,7 @@ from bench.job import Job, Sample
 from bench.relay import STREAM, start_relay
 from bench.timed import BALANCE, TIMEOUT
 from bench.work import AMOUNT, ConsistencyError, user_name
-from redislock._relay.stream import Stream
+from redislock._tools.relay.stream import Stream
 
 
 def run_payments(job: Job) -> Sample:

@@ -19,7 +19,7 @@ from typing import Any, Final
 import redislock.asyncio
 from bench import machine, report
 from bench.figures import ROUNDS, SECONDS, two_digits
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 RESULT: Final = Path(__file__).with_suffix(".json")
 PAGE: Final = Path(__file__).parents[1] / "docs" / "reference" / "benchmarks.md"

@@ -17,7 +17,7 @@ import psycopg
 from bench.job import Job, Sample
 from bench.work import AMOUNT, BALANCE, ConsistencyError
 from redislock import sql
-from redislock._servers.postgres import find_postgres
+from redislock._tools.servers.postgres import find_postgres
 
 WITHDRAW: Final = f"""
 WITH changed AS (

@@ -20,8 +20,8 @@ from typing import Final
 import redislock
 from bench import machine, report
 from bench.runner import SERVERS
-from redislock._relay.database import Database
-from redislock._relay.schema import account_changes
+from redislock._tools.relay.database import Database
+from redislock._tools.relay.schema import account_changes
 from redislock.testing import TemporaryServer
 
 RESULT: Final = Path(__file__).with_suffix(".json")

@@ -12,7 +12,7 @@ import redis
 from bench import machine, timed
 from bench.job import Job, Sample
 from redislock import Client
-from redislock._servers.postgres import isolated_url
+from redislock._tools.servers.postgres import isolated_url
 from redislock.testing import TemporaryPostgres
 
 STREAM: Final = "redislock:changes"

@@ -18,8 +18,8 @@ from bench import machine, work
 from bench.busy import busy_machine, distant_server
 from bench.job import Job, Sample
 from bench.rows import Client, Row
-from redislock._servers.group import ServerGroup
-from redislock._servers.postgres import isolated_url
+from redislock._tools.servers.group import ServerGroup
+from redislock._tools.servers.postgres import isolated_url
 from redislock.testing import TemporaryCluster, TemporaryPostgres, TemporarySentinel, TemporaryServer
 
 TOP: Final = Path(__file__).parents[1]

@@ -14,7 +14,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 from redislock.testing import TemporaryServer
 
 PICTURE = Path(__file__).with_name("locust-charts.png")

@@ -1,4 +1,4 @@
-// What the relay needs from Redis. The relay itself is written in Python: redislock/_relay.
+// What the relay needs from Redis. The relay itself is written in Python: redislock/_tools/relay.
 //
 // On a cluster, the change stream has a part in each slot. So each function sends many requests concurrently,
 // and a master that does not answer fails only its own.

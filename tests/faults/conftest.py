@@ -23,7 +23,7 @@ from shared.timing.clocks import Clock
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.redis import ServerProgram, find_server, send_command
+from redislock._tools.servers.redis import ServerProgram, find_server, send_command
 
 
 @pytest.fixture(autouse=True)

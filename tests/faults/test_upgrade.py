@@ -28,8 +28,8 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import sql
-from redislock._relay.relay import Relay
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.relay.relay import Relay
+from redislock._tools.servers.cluster import TemporaryCluster
 
 pytestmark = needs_shims
 

@@ -16,7 +16,7 @@ import redis
 from shared.timing.waiting import at_most, in_background, wait_until
 
 from redislock import Client
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 
 httpx = pytest.importorskip("httpx")
 pytest.importorskip("flask")

@@ -28,7 +28,7 @@ from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background
 
 import redislock.asyncio
-from redislock._servers.redis import ServerProgram, find_server, protects_cluster_bus
+from redislock._tools.servers.redis import ServerProgram, find_server, protects_cluster_bus
 
 [CLUSTER_CONF] = blocks(MOVE, "text")
 [BUS_SETTING] = re.findall(r"`(cluster-bus-.+?)`", MOVE)

@@ -24,7 +24,7 @@ from shared.timing.waiting import wait_until
 
 import redislock
 from redislock import Client, load
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.servers.redis import TemporaryServer
 from redislock.demos._explain import redis as redis_race
 
 TOP = Path(__file__).parents[2]

@@ -17,7 +17,7 @@ from shared.examples.schedules import HOUR, Schedule, as_step
 from shared.suite.matrix import LONG
 
 from redislock import Client, OutcomeUnknownError, PartlyAppliedError
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 PAGE = "docs/how-to/payments.md"
 SEEDS = range(1_500 if LONG else 300)

@@ -12,7 +12,7 @@ from shared.locks.lock_scripts import LockScripts
 from shared.processes import fork_server
 from shared.processes.programs import VARIABLES
 
-from redislock._servers import redis as redis_server
+from redislock._tools.servers import redis as redis_server
 
 _numbers = itertools.count(1)
 

@@ -15,10 +15,10 @@ import importlib
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from redislock._servers.cluster import TemporaryCluster
-    from redislock._servers.postgres import TemporaryPostgres
-    from redislock._servers.redis import TemporaryServer
-    from redislock._servers.sentinel import TemporarySentinel
+    from redislock._tools.servers.cluster import TemporaryCluster
+    from redislock._tools.servers.postgres import TemporaryPostgres
+    from redislock._tools.servers.redis import TemporaryServer
+    from redislock._tools.servers.sentinel import TemporarySentinel
     from redislock.testing._allow import allow_server
     from redislock.testing._check import check_strategy, check_strategy_async
     from redislock.testing._race.postgres import RacePostgres
@@ -44,10 +44,10 @@ __all__ = [
 ]
 
 _NAMES: Final = {
-    "redislock._servers.cluster": ["TemporaryCluster"],
-    "redislock._servers.postgres": ["TemporaryPostgres"],
-    "redislock._servers.redis": ["TemporaryServer"],
-    "redislock._servers.sentinel": ["TemporarySentinel"],
+    "redislock._tools.servers.cluster": ["TemporaryCluster"],
+    "redislock._tools.servers.postgres": ["TemporaryPostgres"],
+    "redislock._tools.servers.redis": ["TemporaryServer"],
+    "redislock._tools.servers.sentinel": ["TemporarySentinel"],
     "redislock.testing._allow": ["allow_server"],
     "redislock.testing._check": ["check_strategy", "check_strategy_async"],
     "redislock.testing._race.postgres": ["RacePostgres"],

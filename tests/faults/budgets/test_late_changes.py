@@ -18,9 +18,9 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
 from redislock import OutcomeUnknownError
-from redislock._servers.group import read_info
-from redislock._servers.redis import send_command
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import send_command
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 HELD_BYTES = 10  # less than any last command, such as EXEC
 

@@ -27,9 +27,9 @@ from shared.servers.server_version import require_atomic_migration, require_redi
 from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.group import read_info
-from redislock._servers.redis import send_command
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import send_command
 
 pytestmark = pytest.mark.timing
 

@@ -30,7 +30,7 @@ from shared.timing.clocks import needs_shims
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.group import read_info
+from redislock._tools.servers.group import read_info
 
 pytestmark = [pytest.mark.ci, *needs_shims]
 

@@ -7,7 +7,7 @@ from shared.clients.adapters import ADAPTERS, call
 from shared.cluster.topology_load import SLOTS, slot_of
 
 import redislock
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 NAMES = [f"name-{number}" for number in range(12)]
 STRATEGIES = ["lua", "lock", "watch", "naive"]

@@ -10,7 +10,7 @@ from shared.timing.clocks import needs_shims
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.redis import ServerProgram, find_server
+from redislock._tools.servers.redis import ServerProgram, find_server
 
 pytestmark = [pytest.mark.ci, *needs_shims]
 

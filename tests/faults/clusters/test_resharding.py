@@ -10,8 +10,8 @@ from shared.servers.server_version import require_redis
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import send_command
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import send_command
 
 pytestmark = pytest.mark.ci
 

@@ -22,8 +22,8 @@ from shared.suite.matrix import LONG, choose_seed
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._relay.relay import Relay
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.relay.relay import Relay
+from redislock._tools.servers.cluster import TemporaryCluster
 
 pytestmark = pytest.mark.ci
 

@@ -8,7 +8,7 @@ from shared.timing.clocks import needs_shims
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.redis import ServerError
+from redislock._tools.servers.redis import ServerError
 
 pytestmark = [pytest.mark.ci, *needs_tls, *needs_shims]
 

@@ -19,9 +19,9 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import send_command
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import send_command
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 OPTIONS = {"fail_fast": True, "timeout": 20}
 IDLE = 0.02  # after this many seconds, the client checks a connection before it sends a request

@@ -17,7 +17,7 @@ from shared.servers.server_version import rule_against
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 
 WAIT = 30  # seconds; no call needs that long
 

@@ -10,8 +10,8 @@ import pytest
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.group import read_info
-from redislock._servers.redis import send_command
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import send_command
 
 
 @pytest.mark.ci

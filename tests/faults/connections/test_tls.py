@@ -30,8 +30,8 @@ from shared.timing.waiting import at_most, wait_until
 import redislock
 import redislock.asyncio
 from redislock import ConfigurationError, OutcomeUnknownError, _core
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import ServerError, TemporaryServer, check_port, send_command
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import ServerError, TemporaryServer, check_port, send_command
 
 pytestmark = needs_tls
 

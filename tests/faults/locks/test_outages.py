@@ -5,7 +5,7 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 TIMEOUT = 1.5  # seconds; a call that must succeed survives a pause
 

@@ -72,7 +72,7 @@ def use_at_exit():
     atexit.register(lambda: held.raise_if_lost() or print("used"))
 
 def start_server():
-    from redislock._servers.redis import TemporaryServer
+    from redislock._tools.servers.redis import TemporaryServer
     kept.append(TemporaryServer().start())
     print(kept[0]._folder, flush=True)
 

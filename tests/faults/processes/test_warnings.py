@@ -3,7 +3,7 @@
 import pytest
 from shared.processes.programs import python, redislock_command, run
 
-from redislock._servers.redis import send_command
+from redislock._tools.servers.redis import send_command
 
 LOSE_LOCK = """
 import contextlib, sys

@@ -20,7 +20,7 @@ pytest.importorskip("psycopg")
 
 import redislock
 import redislock.testing
-from redislock._relay.relay import Relay
+from redislock._tools.relay.relay import Relay
 from redislock.testing import TemporaryPostgres
 
 STOCK, ORDERS, RETURNED = 60, 72, 5
@@ -30,7 +30,7 @@ SEEDS = 20 if LONG else 6  # three seeds in a row kill each process once
 PROGRAM = """
 import os, signal, sys, threading
 import redislock
-from redislock._relay.relay import Relay
+from redislock._tools.relay.relay import Relay
 
 url, database, sku, batch, point, count = sys.argv[1:]
 reached = []

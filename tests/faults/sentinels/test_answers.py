@@ -20,8 +20,8 @@ from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio
-from redislock._servers.redis import HOST, send_command
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.redis import HOST, send_command
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 pytestmark = pytest.mark.ci
 

@@ -13,8 +13,8 @@ from shared.cluster.topology_load import INITIAL_BALANCE, Load
 from shared.locks.lock_load import Turns
 
 import redislock
-from redislock._servers.redis import send_command
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.redis import send_command
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 pytestmark = pytest.mark.timing
 

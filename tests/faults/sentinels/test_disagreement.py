@@ -16,8 +16,8 @@ from shared.cluster.server_changes import paused, replicate
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.redis import send_command
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.redis import send_command
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 # ---- One of three Sentinels is wrong
 # These tests need real time, because the client waits only briefly for further answers after the first one.

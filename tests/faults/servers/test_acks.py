@@ -12,8 +12,8 @@ from shared.network.proxy import Proxy
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.group import read_info
-from redislock._servers.redis import TemporaryServer, send_command
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import TemporaryServer, send_command
 
 pytestmark = pytest.mark.ci
 

@@ -23,7 +23,7 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock._locks import held
-from redislock._servers.redis import HOST, check_port
+from redislock._tools.servers.redis import HOST, check_port
 
 TIMEOUT = 2  # WAIT takes 1 s if the replica is missing; the rest is for pauses
 TIME_LIMIT = 2 * TIMEOUT + 3  # a call can have a second step, such as a release; the rest is for pauses

@@ -13,7 +13,7 @@ from shared.timing.clocks import FROM_FILE, compile_shim, needs_shims
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.redis import send_command
+from redislock._tools.servers.redis import send_command
 from redislock.testing import TemporaryCluster
 
 EVICTING = {"maxmemory": "64mb", "maxmemory-policy": "volatile-lru"}

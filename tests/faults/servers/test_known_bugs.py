@@ -19,9 +19,9 @@ from shared.servers.server_version import default_version, find_redis, find_valk
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.group import read_info
-from redislock._servers.redis import ServerProgram, find_server, send_command
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import ServerProgram, find_server, send_command
 
 PAGE = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 [CURE] = re.findall(r"(?m)^user (default .+)$", PAGE)

@@ -8,7 +8,7 @@ from shared.cluster.slot_migration import Migration
 from shared.network.proxy import Proxy
 
 import redislock
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 pytestmark = pytest.mark.ci
 

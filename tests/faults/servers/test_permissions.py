@@ -11,7 +11,7 @@ from shared.servers.server_version import require_permission_check
 from shared.timing.waiting import at_most
 
 from redislock import OutcomeUnknownError, PartlyAppliedError, PermissionDeniedError
-from redislock._servers.redis import send_command
+from redislock._tools.servers.redis import send_command
 
 EXPIRED_AFTER = 0.003  # seconds, for a hold of 1 ms: the server counts in whole milliseconds
 

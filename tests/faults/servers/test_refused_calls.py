@@ -12,8 +12,8 @@ from shared.timing.waiting import wait_until
 
 import redislock
 from redislock import _core
-from redislock._servers.allowed import loopback
-from redislock._servers.redis import send_command
+from redislock._tools.servers.allowed import loopback
+from redislock._tools.servers.redis import send_command
 from redislock.testing import TemporaryCluster, TemporarySentinel
 
 EVICTING = {"maxmemory": "64mb", "maxmemory-policy": "volatile-lru"}

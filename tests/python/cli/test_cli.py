@@ -11,7 +11,7 @@ from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_messa
 from shared.processes.programs import finish, python, redislock_command, run, start
 
 import redislock
-from redislock._cli._common import make_console
+from redislock._tools.cli._common import make_console
 
 # --- control sequences -----------------------------------------------------------------------
 

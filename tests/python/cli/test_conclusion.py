@@ -8,9 +8,9 @@ import re
 import pytest
 
 from redislock import load
-from redislock._cli.compare.conclusion import conclude, notes
-from redislock._cli.compare.record import Results
-from redislock.load._sweep import Cell, GridPoint
+from redislock._tools.compare.conclusion import conclude, notes
+from redislock._tools.compare.record import Results
+from redislock._tools.compare.sweep import Cell, GridPoint
 
 POSTGRESQL = "postgresql://localhost/shop"
 

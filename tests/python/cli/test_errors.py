@@ -15,7 +15,7 @@ from shared.processes.command_line import FAULT, INTERRUPTED, OK, USAGE, error_m
 from shared.processes.programs import finish, redislock_command, run, start
 
 import redislock
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.servers.redis import TemporaryServer
 
 NOWHERE = "redis://:s3same@127.0.0.1:1"
 

@@ -12,8 +12,8 @@ from shared.servers.server_version import truncates_safely
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 RECOMMENDED = {
     "appendonly": "yes",

@@ -10,7 +10,7 @@ import redis
 from shared.processes.command_line import FAULT, OK, USAGE, error_message, invoke
 from shared.processes.programs import finish, redislock_command, start
 
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 pytestmark = pytest.mark.usefixtures("server")  # skips the tests without an installed server
 

@@ -14,7 +14,7 @@ from shared.processes.command_line import INTERRUPTED, REFUSED
 
 from redislock import load
 from redislock._base.text import show_duration
-from redislock.load._metrics import METRICS
+from redislock._tools.compare.metrics import METRICS
 from redislock.load._report import COUNTERS
 
 

@@ -12,9 +12,8 @@ import pytest
 from shared.processes.command_line import OK, error_message, invoke
 from shared.processes.programs import run
 
-from redislock.load import _plots as plots
-from redislock.load import _sweep as sweep
-from redislock.load._metrics import METRICS
+from redislock._tools.compare import plots, sweep
+from redislock._tools.compare.metrics import METRICS
 
 GRID = ["--users", "1,8,16,32", "--strategies", "lua,lock,watch", "--balance", "100000"]
 QUICK = ["--count", "64", "--warmup", "0"]

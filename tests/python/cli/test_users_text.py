@@ -4,7 +4,7 @@ import pytest
 from shared.processes.command_line import OK
 
 import redislock
-from redislock._cli._common import make_console
+from redislock._tools.cli._common import make_console
 from redislock.demos._progress import Progress
 from redislock.demos._progress_bar import show_progress
 

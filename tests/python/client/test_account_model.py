@@ -13,7 +13,7 @@ from shared.models.account_machine import OPTIONS, AccountMachine, compare_with_
 from shared.models.reservation_machine import ReservationMachine
 
 import redislock
-from redislock._relay.entries import parse_entry
+from redislock._tools.relay.entries import parse_entry
 
 CORRECT_STRATEGIES = ["lua", "lock", "watch"]
 

@@ -15,8 +15,8 @@ from shared.suite.matrix import LONG
 from shared.timing.clocks import FROM_FILE, Clock, compile_shim, needs_shims
 from shared.timing.waiting import wait_until
 
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import ServerProgram, TemporaryServer, find_server
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import ServerProgram, TemporaryServer, find_server
 
 pytestmark = [*needs_shims, pytest.mark.timeout(3600 if LONG else 600)]
 

@@ -50,7 +50,7 @@ def test_import_and_client_creation_start_no_thread_open_no_file_and_load_no_hea
     assert process["threads"] == 1
     assert process["files"] == []
     assert not HEAVY & {each.split(".")[0] for each in process["modules"]}
-    assert not {"redislock._cli", "redislock.demos", "redislock.asyncio"} & set(process["modules"])
+    assert not {"redislock._tools.cli", "redislock.demos", "redislock.asyncio"} & set(process["modules"])
 
 
 IMPORT_IN_SUBINTERPRETER = """

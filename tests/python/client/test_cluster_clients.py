@@ -9,7 +9,7 @@ from shared.servers.server_version import require_redis
 
 import redislock
 import redislock.asyncio
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.servers.cluster import TemporaryCluster
 
 UNREACHABLE = "node.invalid"
 

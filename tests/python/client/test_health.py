@@ -10,7 +10,7 @@ from shared.servers.server_version import truncates_safely
 
 import redislock
 import redislock.asyncio
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 
 PERSISTENT = {"appendonly": "yes", "appendfsync": "always", "aof-load-truncated": "no"}
 

@@ -7,7 +7,7 @@ from shared.clients.adapters import call
 from shared.timing.waiting import in_background
 
 from redislock import Client, OpenReservations
-from redislock._servers.proxy import Proxy
+from redislock._tools.servers.proxy import Proxy
 
 PAGE = 1_000
 LATER = 4_000_000_000_000  # ms since 1970

@@ -18,7 +18,7 @@ from shared.suite.matrix import LONG
 import redislock
 import redislock.asyncio
 from redislock import sql
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.servers.redis import TemporaryServer
 from redislock.demos.bank import _run as bank
 from redislock.demos.bank._plan import BUILT_IN, Batch, Plan, PlannedUser, account_of, read_plan
 

@@ -13,7 +13,7 @@ from shared.processes.programs import redislock_command, run
 from shared.servers.sql_query import query
 
 import redislock
-from redislock._relay.status import read_status
+from redislock._tools.relay.status import read_status
 from redislock.demos._flash_sale import run as flash_sale
 from redislock.demos._flash_sale.backends import Counts
 from redislock.demos._flash_sale.model import Sale

@@ -9,10 +9,10 @@ import pytest
 pytest.importorskip("typer")
 
 from redislock._base.text import brief_duration
-from redislock._cli.locks.graph import find_edges
-from redislock._cli.locks.table import shortened
 from redislock._locks.holders import parse_owner, readable
 from redislock._locks.listing import read_lock
+from redislock._tools.cli.locks.graph import find_edges
+from redislock._tools.cli.locks.table import shortened
 
 
 def test_owner_is_parsed_from_a_token():

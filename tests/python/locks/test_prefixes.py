@@ -11,9 +11,9 @@ from shared.locks.lock_types import EXCLUSIVE_LOCKS, with_exclusive_locks
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._probe import Probe
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import send_command
+from redislock._tools.probe import Probe
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import send_command
 
 ROOT = Path(__file__).parents[3]
 ODD_NAMES = ["x", "{x}", "[x]", "{x}:balance", "{x}:lock", "changes", "a%7Bb", "a{b", "a]b", "{t}]", "a b\n"]

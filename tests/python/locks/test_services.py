@@ -9,8 +9,8 @@ from shared.processes import programs
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.redis import send_command
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.redis import send_command
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 
 def test_two_masters_behind_the_same_sentinels(start_server, name):

@@ -7,7 +7,7 @@ from shared.locust.locust_runs import LOCUSTFILES, buyer, run_locust, run_progra
 from shared.locust.locust_site import START, LocustSite, wait_for_workers, wait_until
 from shared.processes.fork_server import LOCUST, Child
 
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 
 USUAL_FILE = LOCUSTFILES / "locustfile.py"
 ADD_ARGUMENTS = """

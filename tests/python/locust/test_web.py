@@ -16,7 +16,7 @@ from shared.locust.locust_site import START, TIMEOUT, wait_for_workers, wait_unt
 from shared.processes.browser import open_browser
 
 import redislock
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 
 pytestmark = needs_locust
 

@@ -18,8 +18,8 @@ from shared.processes.fork_server import LOCUST, Child
 from shared.timing import waiting
 
 import redislock
-from redislock._probe import identify_database
-from redislock._servers.redis import check_port
+from redislock._tools.probe import identify_database
+from redislock._tools.servers.redis import check_port
 
 pytestmark = [needs_locust, pytest.mark.ci]
 

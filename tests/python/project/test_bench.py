@@ -18,7 +18,7 @@ import redis.asyncio
 from shared.processes.programs import run
 
 from redislock import Client
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.servers.redis import TemporaryServer
 from redislock.load import LoadSettings
 
 TOP = Path(__file__).parents[3]

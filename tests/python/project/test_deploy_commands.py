@@ -15,7 +15,7 @@ from shared.processes.command_line import invoke
 from shared.timing.waiting import wait_until
 
 from redislock import Client
-from redislock._servers.redis import check_port, find_server
+from redislock._tools.servers.redis import check_port, find_server
 
 yaml = pytest.importorskip("yaml")
 

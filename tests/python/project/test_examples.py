@@ -14,7 +14,7 @@ from shared.processes.nested_pytest import run_pytest
 from shared.processes.programs import SHORT_NAMES, VARIABLES, run, skip_without
 
 from redislock import Client
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.servers.redis import TemporaryServer
 from redislock.demos.bank._plan import BUILT_IN, account_of
 
 EXAMPLES = Path(__file__).parents[3] / "examples"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import redislock
-from redislock._servers.process import launcher
+from redislock._tools.servers.process import launcher
 from redislock.load._processes import WorkerProcess
 
 TOP = Path(__file__).parents[3]

@@ -125,10 +125,10 @@ def test_core_neither_reads_the_environment_nor_prints():
 
 # --- Python -------------------------------------------------------------------------------------
 
-# _base/options.py reads the clients' settings. _servers/process.py passes the environment to the servers it
-# starts. libpq reads PGHOST itself, and error messages name the host that it used. The pytest plugin
-# replaces variables, and restores them.
-READERS = {"_base/options.py", "_servers/process.py", "testing/_isolation.py", "testing/_redirect.py"}
+# _base/options.py reads the clients' settings. _tools/servers/process.py passes the environment to the
+# servers it starts. libpq reads PGHOST itself, and error messages name the host that it used. The pytest
+# plugin replaces variables, and restores them.
+READERS = {"_base/options.py", "_tools/servers/process.py", "testing/_isolation.py", "testing/_redirect.py"}
 
 
 def reads_environment(text):
@@ -147,7 +147,7 @@ def test_environment_is_read_in_few_files():
         for each in PACKAGE.rglob("*.py")
         if list(reads_environment(each.read_text(encoding="utf-8")))
     }
-    assert {each for each in readers if not each.startswith("_cli/")} <= READERS
+    assert {each for each in readers if not each.startswith(("_tools/cli/", "_tools/compare/"))} <= READERS
     assert "_base/options.py" in readers
 
 

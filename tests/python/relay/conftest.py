@@ -12,8 +12,8 @@ from shared.relay.rebuilds import now, set_ids_ahead, write
 from shared.relay.relay_steps import STREAM, finish, make_backup, restore
 
 import redislock
-from redislock._relay.relay import Relay
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.relay.relay import Relay
+from redislock._tools.servers.redis import TemporaryServer
 
 
 @pytest.fixture(scope="session")
@@ -37,7 +37,7 @@ def own_server(reused_server):
 @pytest.fixture(autouse=True)
 def short_retries(monkeypatch):
     """`redislock record` does not wait long for reservations that stay."""
-    monkeypatch.setattr("redislock._relay.record.RETRY_TIME", 0.01)
+    monkeypatch.setattr("redislock._tools.relay.record.RETRY_TIME", 0.01)
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 PATIENT = "?acks=1&acks_timeout=20"
 IMPATIENT = "?acks=1&acks_timeout=0.01"

@@ -29,8 +29,8 @@ from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._relay.audit import Audit
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.relay.audit import Audit
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 # Each audit reads the whole table, which grows meanwhile. So a long run repeats the test with new tables.
 AUDITS = 5

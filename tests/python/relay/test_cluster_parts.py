@@ -17,9 +17,9 @@ from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._relay.audit import Audit
-from redislock._relay.relay import Relay
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.relay.audit import Audit
+from redislock._tools.relay.relay import Relay
+from redislock._tools.servers.cluster import TemporaryCluster
 
 NAMES = [f"user-{number}" for number in range(60)]
 
@@ -235,7 +235,7 @@ def test_relay_does_not_keep_reporting_to_a_dead_master(own_cluster, stack, data
     relay = stack.enter_context(Relay(client, database, batch=1))
     report, reports = relay.stream.report, []
     monkeypatch.setattr(relay.stream, "report", lambda *words: reports.append(words) or report(*words))
-    monkeypatch.setattr("redislock._relay.relay._REPORT_INTERVAL", 0)
+    monkeypatch.setattr("redislock._tools.relay.relay._REPORT_INTERVAL", 0)
     own_cluster.nodes[2].kill()  # it has the key of the reports
     assert not relay.drain(0)
     assert (relay.moved, len(reports)) == (len(names), 1)

@@ -34,7 +34,7 @@ def documented(start):
 def json_and_copy(request, monkeypatch):
     """PostgreSQL gets small batches as JSON, and large ones with COPY. Let all batches take one way."""
     rows = 1 if request.param == "copy" else 10**6
-    monkeypatch.setattr("redislock._relay.database._ROWS_FOR_COPY", rows)
+    monkeypatch.setattr("redislock._tools.relay.database._ROWS_FOR_COPY", rows)
 
 
 @on_both_databases

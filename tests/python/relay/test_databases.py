@@ -33,15 +33,15 @@ from shared.servers.standby import start_primary_and_standby, wait_for_standby
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._relay.database import _END_FROZEN_RELAYS, _ROWS_FOR_COPY, Database, _Connection
-from redislock._relay.schema import account_changes
+from redislock._tools.relay.database import _END_FROZEN_RELAYS, _ROWS_FOR_COPY, Database, _Connection
+from redislock._tools.relay.schema import account_changes
 from redislock.testing import TemporaryPostgres
 
 # Stops itself inside its transaction: before the commit, or in the middle of COPY.
 FREEZING_RELAY = """
 import os, signal, sys
 import psycopg, redislock, sqlalchemy
-from redislock._relay.relay import Relay
+from redislock._tools.relay.relay import Relay
 
 url, database, place = sys.argv[1:]
 owner, name = (psycopg.Copy, "write_row") if place == "copy" else (sqlalchemy.Connection, "commit")

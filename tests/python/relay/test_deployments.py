@@ -5,9 +5,9 @@ import redis
 from shared.relay.relay_steps import changes, finish
 
 import redislock
-from redislock._relay.relay import Relay
-from redislock._servers.redis import TemporaryServer
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.relay.relay import Relay
+from redislock._tools.servers.redis import TemporaryServer
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 
 @pytest.mark.ci

@@ -12,7 +12,7 @@ from shared.relay.rebuilds import now, state
 from shared.relay.relay_steps import STREAM, changes, execute, finish, make_backup, on_both_databases, restore
 from shared.servers.sql_query import query
 
-from redislock._relay.schema import account_changes
+from redislock._tools.relay.schema import account_changes
 
 ROUNDS = 100 if os.environ.get("REDISLOCK_LONG") else 10
 

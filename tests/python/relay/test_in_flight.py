@@ -6,7 +6,7 @@ import pytest
 from shared.relay.rebuilds import now
 
 import redislock.asyncio
-from redislock._relay.in_flight import BATCH, InFlight
+from redislock._tools.relay.in_flight import BATCH, InFlight
 
 
 @pytest.fixture

@@ -24,8 +24,8 @@ from shared.servers.sql_query import query
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._relay.relay import Relay
-from redislock._servers.cluster import TemporaryCluster
+from redislock._tools.relay.relay import Relay
+from redislock._tools.servers.cluster import TemporaryCluster
 
 OWNER = f"{STREAM}:database"
 
@@ -199,7 +199,7 @@ def test_relay_that_cannot_create_or_read_the_id_copies_and_warns(
     execute(database, "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     if has_id:
         finish(relay)
-    monkeypatch.setattr("redislock._relay.ownership._DATABASE_RETRY_INTERVAL", 0)
+    monkeypatch.setattr("redislock._tools.relay.ownership._DATABASE_RETRY_INTERVAL", 0)
     limited = make_relay(database=add_role(database, user))
     bank.init("ann", 100)
     finish(limited)

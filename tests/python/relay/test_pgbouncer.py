@@ -6,7 +6,7 @@ from shared.relay.rebuilds import now
 from shared.relay.relay_steps import STREAM, changes, execute, finish, on_postgres, slow_down_inserts
 from shared.servers.pgbouncer import start_pgbouncer
 
-from redislock._relay.database import _ROWS_FOR_COPY
+from redislock._tools.relay.database import _ROWS_FOR_COPY
 
 STATE = """
 SELECT name, setting FROM pg_settings WHERE name NOT LIKE 'plpgsql.%' -- appear when the language is loaded

@@ -26,11 +26,11 @@ from shared.relay.relay_steps import (
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._relay.entries import parse_entry
-from redislock._relay.rebuild import Rebuild
-from redislock._relay.schema import to_rows
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import TemporaryServer
+from redislock._tools.relay.entries import parse_entry
+from redislock._tools.relay.rebuild import Rebuild
+from redislock._tools.relay.schema import to_rows
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import TemporaryServer
 
 
 def entry(at, user, action, amount, balance, request=""):
@@ -541,7 +541,7 @@ def test_memory_does_not_grow_with_the_rows_before_the_time(bank, relay, databas
         finally:
             tracemalloc.stop()
 
-    monkeypatch.setattr("redislock._relay.database._ROWS_IN_PART", 500)
+    monkeypatch.setattr("redislock._tools.relay.database._ROWS_IN_PART", 500)
     peak_with(1)  # imports the modules
     small, large = peak_with(2000), peak_with(32_000)
     assert (large - small) / 30_000 < 16  # bytes for each row; its request alone would need more than 50

@@ -14,8 +14,8 @@ from shared.relay.relay_steps import STREAM, before_next, changes, finish
 from shared.timing.waiting import in_background
 
 import redislock
-from redislock._relay.in_flight import InFlight
-from redislock._relay.record import MAX_ENTRIES, RETRY_TIME
+from redislock._tools.relay.in_flight import InFlight
+from redislock._tools.relay.record import MAX_ENTRIES, RETRY_TIME
 
 PATTERN = ("--balance-key", "balance:{user}")
 
@@ -29,8 +29,8 @@ def problems(report):
 
 
 def replace_pauses(monkeypatch, pause, clock=time.monotonic):
-    monkeypatch.setattr("redislock._relay.record.RETRY_TIME", RETRY_TIME)
-    monkeypatch.setattr("redislock._relay.record.time", SimpleNamespace(sleep=pause, monotonic=clock))
+    monkeypatch.setattr("redislock._tools.relay.record.RETRY_TIME", RETRY_TIME)
+    monkeypatch.setattr("redislock._tools.relay.record.time", SimpleNamespace(sleep=pause, monotonic=clock))
 
 
 def fill_stream(raw, count):
@@ -158,7 +158,7 @@ def test_retries_end_after_30_seconds(bank, without_stream, raw, monkeypatch, ot
     without_stream.init("ann", 100)
     without_stream.reserve("ann", 1, "job", hold=600)
     fill_stream(raw, other_entries)
-    monkeypatch.setattr("redislock._relay.record._LOOK_INTERVAL", 1)
+    monkeypatch.setattr("redislock._tools.relay.record._LOOK_INTERVAL", 1)
     pauses = []
     replace_pauses(monkeypatch, pauses.append, clock=lambda: len(pauses))  # each takes a second
     assert problems(record(bank.url, code=REFUSED)) == {"ann": "reserved"}

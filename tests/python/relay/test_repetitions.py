@@ -11,10 +11,10 @@ from shared.relay.rebuilds import listed
 from shared.relay.relay_steps import STREAM, changes, execute, finish, on_both_databases, on_postgres
 from shared.servers.sql_query import query
 
-from redislock._relay import repetitions as repetitions_module
-from redislock._relay.database import Database
-from redislock._relay.entries import parse_entry
-from redislock._relay.schema import to_rows
+from redislock._tools.relay import repetitions as repetitions_module
+from redislock._tools.relay.database import Database
+from redislock._tools.relay.entries import parse_entry
+from redislock._tools.relay.schema import to_rows
 
 DAY = 24 * 3600 * 1000
 REBUILT_AT = 100 * DAY

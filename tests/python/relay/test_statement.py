@@ -9,7 +9,7 @@ from shared.relay.relay_steps import STREAM, changes, execute, finish, on_both_d
 from shared.servers.sql_query import query
 from shared.suite.matrix import choose_seed
 
-from redislock._relay.totals import Row, State
+from redislock._tools.relay.totals import Row, State
 
 ROUNDS = 100 if os.environ.get("REDISLOCK_LONG") else 10
 

@@ -13,7 +13,7 @@ from shared.relay.relay_steps import (
 )
 from shared.servers.sql_query import query
 
-from redislock._relay.schema import VIEWS
+from redislock._tools.relay.schema import VIEWS
 
 OLD_QUERY = VIEWS["redislock_orders"].replace("ORDER BY entry_id", "ORDER BY at, entry_id")
 RETURNED = "SELECT returned_qty FROM redislock_orders"
@@ -86,7 +86,7 @@ def test_open_reader_delays_only_the_view(old_view, make_relay, database, caplog
         reader.execute(RETURNED)
         finish(relay)
         assert query(database, RETURNED) == [(0,)]
-        monkeypatch.setattr("redislock._relay.views._RETRY_INTERVAL", 0)
+        monkeypatch.setattr("redislock._tools.relay.views._RETRY_INTERVAL", 0)
         assert not relay.step()
     [warning] = caplog.messages
     assert "redislock_orders" in warning

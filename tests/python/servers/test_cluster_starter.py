@@ -11,9 +11,9 @@ from redis.retry import Retry
 from shared.processes.programs import python, run
 from shared.timing.waiting import wait_until
 
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import PortInUseError, ServerError
-from redislock._servers.sentinel import TemporarySentinel
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.redis import PortInUseError, ServerError
+from redislock._tools.servers.sentinel import TemporarySentinel
 
 NAMES = [f"name-{number}" for number in range(50)]  # in slots of all masters
 
@@ -107,7 +107,7 @@ def test_busy_port_of_a_cluster_is_refused(offset):
 
 def test_clusters_that_are_not_running_get_different_ports(monkeypatch):
     """Otherwise, a parallel test could take the port of a server that is starting, or was killed."""
-    monkeypatch.setattr("redislock._servers.group._FREE_PORTS", range(10_000, 10_200))
+    monkeypatch.setattr("redislock._tools.servers.group._FREE_PORTS", range(10_000, 10_200))
     clusters = [TemporaryCluster(3) for _ in range(20)]
     assert len({node.port for cluster in clusters for node in cluster.nodes}) == 60
 
@@ -130,7 +130,7 @@ def test_impossible_clusters_are_refused():
 def test_cluster_ends_with_its_process():
     program = """
         import os
-        from redislock._servers.cluster import TemporaryCluster
+        from redislock._tools.servers.cluster import TemporaryCluster
         cluster = TemporaryCluster(2).start()
         print(*(each.pid for each in cluster.nodes))
         os.kill(os.getpid(), 9)

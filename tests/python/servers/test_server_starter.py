@@ -18,9 +18,9 @@ import pytest
 from shared.processes.programs import python, run
 from shared.timing.waiting import wait_until
 
-from redislock._servers import process
-from redislock._servers import redis as redis_server
-from redislock._servers.redis import PortInUseError, ServerError, TemporaryServer
+from redislock._tools.servers import process
+from redislock._tools.servers import redis as redis_server
+from redislock._tools.servers.redis import PortInUseError, ServerError, TemporaryServer
 
 pytestmark = pytest.mark.usefixtures("server")  # skips the tests without an installed server
 
@@ -53,7 +53,8 @@ def is_alive(pid):
 
 def run_with_server(source, code=0, **options):
     """Run a program that has started a temporary server `s`, and return the words of its output."""
-    start = "import os\nfrom redislock._servers.redis import TemporaryServer\ns = TemporaryServer().start()\n"
+    start = "import os\nfrom redislock._tools.servers.redis import TemporaryServer\n"
+    start += "s = TemporaryServer().start()\n"
     return run(python(start + dedent(source)), code, **options).stdout.split()
 
 

@@ -3,7 +3,7 @@
 import pytest
 from shared.processes.command_line import OK, invoke
 
-from redislock._servers.process import ServerError
+from redislock._tools.servers.process import ServerError
 from redislock.testing._race import postgres as race_module
 from redislock.testing._race.postgres import RacePostgres
 

@@ -9,7 +9,7 @@ import redis
 
 import redislock
 import redislock.asyncio
-from redislock._servers.proxy import Proxy
+from redislock._tools.servers.proxy import Proxy
 
 pytestmark = pytest.mark.ci
 

@@ -13,9 +13,9 @@ from shared.servers.passwords import EVERYTHING
 from shared.servers.server_version import require_redis
 from shared.timing.waiting import wait_until
 
-from redislock._servers.cluster import _SETTINGS, _SLOTS, _Node
-from redislock._servers.group import BUS_OFFSET, _reserve_ports, read_info
-from redislock._servers.redis import find_server, send_command
+from redislock._tools.servers.cluster import _SETTINGS, _SLOTS, _Node
+from redislock._tools.servers.group import BUS_OFFSET, _reserve_ports, read_info
+from redislock._tools.servers.redis import find_server, send_command
 
 _UNUSED_HOST = "127.0.0.254"
 _DURABLE = {"appendonly": "yes", "appendfsync": "always"}

@@ -5,8 +5,8 @@ import time
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._servers.group import read_info
-from redislock._servers.redis import HOST, send_command
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import HOST, send_command
 
 SERVICE = "mymaster"
 

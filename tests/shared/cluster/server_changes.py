@@ -15,9 +15,9 @@ from shared.network.proxy import Proxy
 from shared.timing.waiting import wait_until
 
 import redislock.asyncio
-from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.group import read_info
-from redislock._servers.redis import HOST, send_command
+from redislock._tools.servers.cluster import TemporaryCluster
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import HOST, send_command
 
 
 def is_master(server: Any) -> bool:

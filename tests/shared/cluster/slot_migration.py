@@ -5,8 +5,8 @@ import contextlib
 import redis
 from shared.timing.waiting import in_background, wait_until
 
-from redislock._servers.group import read_info
-from redislock._servers.redis import HOST, send_command
+from redislock._tools.servers.group import read_info
+from redislock._tools.servers.redis import HOST, send_command
 
 
 class Migration:

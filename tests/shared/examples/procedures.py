@@ -18,7 +18,7 @@ from shared.examples.steps import PROCEDURES, steps_of
 from shared.processes import programs
 from shared.processes.command_line import OK, invoke
 
-from redislock._servers.redis import find_server
+from redislock._tools.servers.redis import find_server
 
 SET_UP = (DOCS / "production.md").read_text(encoding="utf-8")
 BUS_OFFSET = 10_000  # a node of a cluster also listens on its port plus this

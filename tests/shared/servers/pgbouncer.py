@@ -8,7 +8,7 @@ from shared.processes import programs
 from shared.timing.waiting import wait_until
 
 from redislock import sql
-from redislock._servers.redis import check_port
+from redislock._tools.servers.redis import check_port
 
 
 def start_pgbouncer(postgres, folder, database="postgres"):

@@ -10,7 +10,7 @@ from shared.processes.programs import run_tool
 from shared.servers.all_keys import read_all
 from shared.servers.sql_query import query
 
-from redislock._servers.postgres import find_postgres
+from redislock._tools.servers.postgres import find_postgres
 
 # The name of each table, and a part of its definition. Views store nothing.
 _SQLITE_TABLES = "SELECT tbl_name, sql FROM sqlite_master WHERE type <> 'view' AND sql IS NOT NULL"

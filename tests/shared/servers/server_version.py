@@ -7,7 +7,7 @@ from typing import NoReturn
 
 import pytest
 
-from redislock._servers.redis import ServerProgram, find_server
+from redislock._tools.servers.redis import ServerProgram, find_server
 
 
 def default_version():

@@ -7,7 +7,7 @@ from typing import Final
 
 import redislock
 from redislock._base.text import printable
-from redislock._servers.resp import to_text
+from redislock._tools.servers.resp import to_text
 from redislock.testing._race.model import Outcome, Run
 from redislock.testing._race.report import shorten
 from redislock.testing._race.verdict import SerialRuns

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from redislock._servers.resp import to_text
+from redislock._tools.servers.resp import to_text
 from redislock.testing._race.model import Entry
 
 LOCK_TOKEN: Final = re.compile(rb"[^:]+:\d+:[0-9a-f]{16}:[^/]*/[0-9a-f]{32}")  # see src/locks/identity.cpp
