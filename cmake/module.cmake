@@ -24,7 +24,7 @@ list(REVERSE bindings)
 # NO_EXTRAS: no link-time optimization, and no stripping, which `install` does.
 pybind11_add_module(redislock_core MODULE NO_EXTRAS ${bindings})
 target_link_libraries(redislock_core PRIVATE
-  redislock_load redislock_coordination redislock_locks redislock_memory redislock_probe redislock_relay
+  redislock_load redislock_coordination redislock_locks redislock_memory redislock_relay redislock_server_checks
   redislock_settings)
 # Isolated builds of pip install pybind11 in a new folder each time. A copy of its headers keeps its path and its time
 # until their content changes, so the bindings are not compiled again.

@@ -12,8 +12,8 @@ redislock_layer(accounts USES engine)
 redislock_layer(coordination USES engine)
 redislock_layer(locks USES engine)
 redislock_layer(memory USES engine)
-redislock_layer(probe USES engine)
 redislock_layer(relay USES engine)
+redislock_layer(server_checks USES accounts)
 redislock_layer(load USES accounts)
 
 # Only wire can include hiredis and OpenSSL, and only memory can include Lua.

@@ -4,12 +4,10 @@
 
 #include <array>
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "types/amount.hpp"
 #include "types/clock.hpp"
@@ -87,18 +85,6 @@ struct history_entry {
     std::string action;        ///< the strategy of a withdrawal, or e.g. "deposit" or "refund"
     std::string idempotency_key;
     std::string memo;
-};
-
-/// State of a server, and warnings about its settings.
-struct health_report {
-    bool reachable = false;
-    nanos latency = 0;  ///< of one PING
-    std::string server;
-    std::string version;
-    std::string role;
-    std::vector<std::string> warnings;
-    std::string error;                           ///< the reason if it is not reachable
-    std::map<std::string, std::string> details;  ///< some settings, `nodes` and `not_checked`
 };
 
 }  // namespace redislock::accounts

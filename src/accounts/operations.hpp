@@ -66,7 +66,4 @@ engine::reads<bool> is_unmarked(engine::context& ctx, const account_keys& keys);
 engine::reads<std::vector<history_entry>> history(engine::context& ctx, const settings& settings,
                                                   const account_keys& keys);
 
-/// Never fails: the report also describes a server that is not reachable.
-engine::reads<health_report> health(engine::context& ctx, const settings& settings);
-
 }  // namespace redislock::accounts

@@ -7,6 +7,7 @@
 #include "accounts/rule.hpp"
 #include "bindings/budgets_factory.hpp"
 #include "bindings/value_type.hpp"
+#include "server_checks/health.hpp"
 
 namespace redislock::bindings {
 namespace {
@@ -60,7 +61,7 @@ py::object page_as_tuple(const accounts::key_page& page) {
     return py::make_tuple(users, page.scan);
 }
 
-py::object valid_health(accounts::health_report report) {
+py::object valid_health(server_checks::health_report report) {
     for (auto* text : {&report.server, &report.version, &report.role, &report.error}) make_valid(*text);
     for (auto& warning : report.warnings) make_valid(warning);
     for (auto& [name, value] : report.details) make_valid(value);
@@ -208,7 +209,7 @@ public:
     }
 
     operation_ptr health(const py::object& timeout) const {
-        return make<valid_health>(timeout, accounts::health, settings_);
+        return make<valid_health>(timeout, server_checks::health, settings_);
     }
 
     operation_ptr scan(const py::object& start, const std::optional<accounts::scan_ptr>& scan,

@@ -1,5 +1,5 @@
 // _core.Probe: tries commands for `redislock health --features`.
-#include "probe/probe.hpp"
+#include "server_checks/probe.hpp"
 
 #include <utility>
 
@@ -30,13 +30,13 @@ public:
     explicit probe_factory(const client_options& options) : operation_factory(options) {}
 
     operation_ptr command(std::vector<std::string> words) const {
-        return make<reply_as_object>(py::none(), probe::try_command, std::move(words));
+        return make<reply_as_object>(py::none(), server_checks::try_command, std::move(words));
     }
     operation_ptr watch(std::string key) const {
-        return make<reply_as_object>(py::none(), probe::try_watch, std::move(key));
+        return make<reply_as_object>(py::none(), server_checks::try_watch, std::move(key));
     }
     operation_ptr subscribe(std::string channel) const {
-        return make(py::none(), probe::try_subscribe, std::move(channel));
+        return make(py::none(), server_checks::try_subscribe, std::move(channel));
     }
 };
 

@@ -7,6 +7,7 @@
 
 #include "bindings/budgets.hpp"
 #include "bindings/value_type.hpp"
+#include "server_checks/health_report.hpp"
 
 namespace redislock::bindings {
 namespace {
@@ -29,9 +30,9 @@ struct pybind11::detail::handle_type_name<redislock::bindings::datetime_object> 
 namespace redislock::bindings {
 namespace {
 
-using accounts::health_report;
 using accounts::history_entry;
 using accounts::receipt;
+using server_checks::health_report;
 
 // A field of `redislock.Result`. Its descriptor sets it, although the class forbids changes.
 class result_field {

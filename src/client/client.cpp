@@ -7,6 +7,7 @@
 #include "accounts/operations.hpp"
 #include "client/backend_factory.hpp"
 #include "engine/drivers/thread_driver.hpp"
+#include "server_checks/health.hpp"
 #include "wire/url.hpp"
 
 namespace redislock {
@@ -141,6 +142,6 @@ result<std::vector<history_entry>> client::history(text user, whole_number limit
     return state_->run(&accounts::history, call->settings, call->change.keys);
 }
 
-result<health_report> client::health() const { return state_->run(&accounts::health, state_->settings); }
+result<health_report> client::health() const { return state_->run(&server_checks::health, state_->settings); }
 
 }  // namespace redislock

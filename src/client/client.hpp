@@ -7,12 +7,13 @@
 
 #include "accounts/account.hpp"
 #include "client/change_result.hpp"
+#include "server_checks/health_report.hpp"
 
 namespace redislock {
 
-using accounts::health_report;
 using accounts::history_entry;
 using accounts::receipt;
+using server_checks::health_report;
 
 /// An integer argument. With it, `2.5` and `true` do not compile, and a huge unsigned number is refused
 /// instead of becoming negative.

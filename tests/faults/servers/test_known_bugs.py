@@ -1,6 +1,6 @@
 """The table "Bugs of servers" in guarantees-servers.md: each loss, the warning of `health`, and the remedy.
 
-tests/cpp/accounts/test_health.cpp tests the first and the last affected release.
+tests/cpp/server_checks/test_health.cpp tests the first and the last affected release.
 """
 
 import re

@@ -18,7 +18,8 @@ LAYERS = [
     ["types"],
     ["wire"],
     ["engine"],
-    ["accounts", "coordination", "locks", "memory", "probe", "relay"],
+    ["accounts", "coordination", "locks", "memory", "relay"],
+    ["server_checks"],
     ["client", "load"],
     ["bindings"],
 ]

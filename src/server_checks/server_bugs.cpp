@@ -1,10 +1,10 @@
-#include "accounts/server_bugs.hpp"
+#include "server_checks/server_bugs.hpp"
 
 #include <algorithm>
 #include <format>
 #include <vector>
 
-namespace redislock::accounts {
+namespace redislock::server_checks {
 namespace {
 
 // The releases from `first` on, without `fixed`.
@@ -44,7 +44,7 @@ std::vector<std::string> databases_to_select(std::string_view version, const wir
 
 // Asks whether the default user may make the writes of budgets. ACL DRYRUN executes nothing.
 // https://redis.io/docs/latest/commands/acl-dryrun/
-engine::request_ptr make_dry_runs(engine::context& ctx, const client_state& client,
+engine::request_ptr make_dry_runs(engine::context& ctx, const accounts::client_state& client,
                                   const std::vector<std::string>& databases) {
     // This name is valid with every scheme.
     const account_keys account = *client.scheme.keys_of("health");
@@ -89,7 +89,7 @@ bool has_bug(const health_report& report, server_bug bug) {
 // The append-only file has the writes of a script inside MULTI and EXEC. Some releases replay them with the
 // permissions of the default user, whether it is on or off, and skip those that it may not make.
 engine::task<std::optional<std::string>> check_default_user(engine::context& ctx, engine::backend& server,
-                                                            const client_state& client,
+                                                            const accounts::client_state& client,
                                                             std::string_view version,
                                                             const wire::info_fields& info) {
     const auto databases = databases_to_select(version, info);
@@ -108,4 +108,4 @@ engine::task<std::optional<std::string>> check_default_user(engine::context& ctx
     co_return "";
 }
 
-}  // namespace redislock::accounts
+}  // namespace redislock::server_checks

@@ -1,18 +1,19 @@
-// Reads the state of a server and warns about settings that can lose money.
 // https://redis.io/docs/latest/commands/info/
+#include "server_checks/health.hpp"
+
 #include <algorithm>
 #include <array>
 #include <format>
 #include <optional>
 #include <set>
 
-#include "accounts/operations.hpp"
-#include "accounts/server_bugs.hpp"
+#include "accounts/call.hpp"
 #include "engine/cluster/masters.hpp"
+#include "server_checks/server_bugs.hpp"
 #include "wire/info.hpp"
 #include "wire/server_error.hpp"
 
-namespace redislock::accounts {
+namespace redislock::server_checks {
 namespace {
 
 using wire::info_fields;
@@ -262,7 +263,7 @@ void add_details(health_report& report, const info_fields& info, const std::stri
 }
 
 engine::task<health_report> check_server(engine::context& ctx, engine::backend& server,
-                                         const client_state& client, skipped_checks& not_checked,
+                                         const accounts::client_state& client, skipped_checks& not_checked,
                                          bool may_be_replica = false) {
     health_report report;
     const nanos sent_at = ctx.loop().now();
@@ -333,7 +334,7 @@ void merge(health_report& report, const health_report& node, const std::string& 
 
 // There must be a master.
 engine::task<health_report> check_servers(engine::context& ctx, const std::vector<engine::backend*>& masters,
-                                          const client_state& client, skipped_checks& not_checked) {
+                                          const accounts::client_state& client, skipped_checks& not_checked) {
     const auto replicas = ctx.server().replicas();
     if (masters.size() == 1 && replicas.empty())
         co_return co_await check_server(ctx, *masters.front(), client, not_checked);
@@ -358,7 +359,7 @@ engine::task<health_report> check_servers(engine::context& ctx, const std::vecto
 
 }  // namespace
 
-engine::reads<health_report> health(engine::context& ctx, const settings& settings) {
+engine::reads<health_report> health(engine::context& ctx, const accounts::settings& settings) {
     const auto found = co_await engine::find_masters(ctx);
     const std::vector<engine::backend*> masters = engine::known_masters(ctx.server());
     const std::string unserved = engine::describe_unserved_slots(ctx.server());
@@ -378,4 +379,4 @@ engine::reads<health_report> health(engine::context& ctx, const settings& settin
     co_return report;
 }
 
-}  // namespace redislock::accounts
+}  // namespace redislock::server_checks

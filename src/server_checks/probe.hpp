@@ -9,7 +9,7 @@
 #include "types/result.hpp"
 #include "wire/reply.hpp"
 
-namespace redislock::probe {
+namespace redislock::server_checks {
 
 /// Sends a command that may run twice. An error reply is an error.
 engine::finishes<wire::reply> try_command(engine::context& ctx, const std::vector<std::string>& command);
@@ -20,4 +20,4 @@ engine::reads<wire::reply> try_watch(engine::context& ctx, const std::string& ke
 /// Subscribes to the channel. The result is always true.
 engine::reads<bool> try_subscribe(engine::context& ctx, const std::string& channel);
 
-}  // namespace redislock::probe
+}  // namespace redislock::server_checks

@@ -7,10 +7,11 @@
 #include <string>
 #include <string_view>
 
-#include "accounts/operations.hpp"
+#include "accounts/call.hpp"
+#include "server_checks/health.hpp"
 #include "wire/info.hpp"
 
-namespace redislock::accounts {
+namespace redislock::server_checks {
 
 enum class server_bug : std::uint8_t {
     /// https://github.com/redis/redis/issues/14541, https://github.com/valkey-io/valkey/pull/3984
@@ -33,8 +34,8 @@ bool has_bug(const health_report& report, server_bug bug);
 /// For `replay_as_default_user`. Returns a warning, or "" if the default user may write, or nothing if the
 /// server does not tell. The arguments must outlive the task.
 engine::task<std::optional<std::string>> check_default_user(engine::context& ctx, engine::backend& server,
-                                                            const client_state& client,
+                                                            const accounts::client_state& client,
                                                             std::string_view version,
                                                             const wire::info_fields& info);
 
-}  // namespace redislock::accounts
+}  // namespace redislock::server_checks

@@ -6,10 +6,11 @@
 #include <string>
 #include <vector>
 
-#include "accounts/operations.hpp"
+#include "accounts/call.hpp"
 #include "fake_engine.hpp"
+#include "server_checks/health.hpp"
 
-namespace redislock::accounts {
+namespace redislock::server_checks {
 namespace {
 
 using wire::bulk;
@@ -24,7 +25,7 @@ public:
 private:
     engine::task<result<health_report>> body(engine::context& ctx) override { return health(ctx, settings_); }
 
-    settings settings_;
+    accounts::settings settings_;
 };
 
 struct health_test : testing::Test {
@@ -332,4 +333,4 @@ TEST_F(health_test, unreachable_server_is_a_report_not_an_error) {
 }
 
 }  // namespace
-}  // namespace redislock::accounts
+}  // namespace redislock::server_checks

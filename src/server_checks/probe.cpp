@@ -1,4 +1,4 @@
-#include "probe/probe.hpp"
+#include "server_checks/probe.hpp"
 
 #include <memory>
 #include <optional>
@@ -6,7 +6,7 @@
 
 #include "wire/server_error.hpp"
 
-namespace redislock::probe {
+namespace redislock::server_checks {
 namespace {
 
 // Posts a message when the attempt to subscribe has ended.
@@ -49,4 +49,4 @@ engine::reads<bool> try_subscribe(engine::context& ctx, const std::string& chann
     co_return true;
 }
 
-}  // namespace redislock::probe
+}  // namespace redislock::server_checks
