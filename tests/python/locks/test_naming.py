@@ -144,7 +144,7 @@ def test_names_without_a_shared_result_may_contain_none(client, decorator):
 
 
 class Task:
-    """Like a task of Celery, which tests/guides uses itself."""
+    """Like a task of Celery, which tests/docs/guides uses itself."""
 
     def __call__(self, order):
         return order
