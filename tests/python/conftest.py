@@ -35,23 +35,23 @@ def url(api_and_backend, request):
 
 
 @pytest.fixture
-def connect(api_and_backend, url):
+def make_client(api_and_backend, url):
     """Create clients, in blocking adapters; they are closed after the test."""
     clients = []
 
-    def connect(**options):
+    def make_client(**options):
         clients.append(ADAPTERS[api_and_backend[0]](url, **options))
         return clients[-1]
 
-    yield connect
+    yield make_client
     for each in clients:
         each.close()
 
 
 @pytest.fixture
-def client(connect):
+def client(make_client):
     """A client with default options, in a blocking adapter."""
-    return connect()
+    return make_client()
 
 
 @pytest.fixture

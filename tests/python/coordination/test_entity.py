@@ -207,8 +207,8 @@ def test_update_gives_up_after_its_retries(client, user):
 
 
 @pytest.mark.parametrize("in_call", [True, False], ids=["of the call", "of the client"])
-def test_timeout_of_an_update_includes_its_function(connect, user, in_call):
-    entity = connect(timeout=60 if in_call else 0.1).make("entity", user)
+def test_timeout_of_an_update_includes_its_function(make_client, user, in_call):
+    entity = make_client(timeout=60 if in_call else 0.1).make("entity", user)
 
     def slow(_):
         time.sleep(0.11)
@@ -256,8 +256,8 @@ def all_operations(entity):
     yield lambda: entity.update(lambda _: 1)
 
 
-def test_key_with_a_balance_is_reported_and_left_unchanged(connect, user):
-    client = connect(balance_key="credit:{user}")
+def test_key_with_a_balance_is_reported_and_left_unchanged(make_client, user):
+    client = make_client(balance_key="credit:{user}")
     client.init(user, 100)
     for operation in all_operations(client.make("entity", client.client.keys(user)["balance"])):
         with pytest.raises(WrongTypeError, match="nothing was changed"):
@@ -326,8 +326,8 @@ def invalid_calls(client):
     yield "timeout", ValueError, lambda: entity.get(timeout=0)
 
 
-def test_invalid_arguments(connect):
-    client = connect(timeout=0.001)  # nothing has to be sent
+def test_invalid_arguments(make_client):
+    client = make_client(timeout=0.001)  # nothing has to be sent
     for name, error, function in invalid_calls(client):
         with pytest.raises(error, match=name):
             function()

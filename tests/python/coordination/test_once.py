@@ -93,7 +93,7 @@ def test_context_manager(client, user):
     assert turns == [(True, True, False, True, None)] + [(False, False, False, False, [0])] * 2
 
 
-def test_result_is_stored_if_the_client_was_closed_during_the_block(client, connect, user):
+def test_result_is_stored_if_the_client_was_closed_during_the_block(client, make_client, user):
     own = client.client
 
     def block():
@@ -107,7 +107,7 @@ def test_result_is_stored_if_the_client_was_closed_during_the_block(client, conn
             turn.result = "mine"
 
     client.run(call(async_block if is_async(client) else block))
-    other = connect().make("once", user, ttl=60)
+    other = make_client().make("once", user, ttl=60)
     assert other.run(adapt(client, lambda: "again")) == ("mine", False)
 
 

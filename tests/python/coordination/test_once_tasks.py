@@ -246,7 +246,7 @@ async def test_locks_of_the_work_are_renewed_after_its_caller_has_ended(rt, user
     work.may_end.set()
 
 
-def test_close_cancels_the_work(client, connect, user):
+def test_close_cancels_the_work(client, make_client, user):
     async def body():
         work = Work()
         caller = asyncio.create_task(client.client.once(user, ttl=60).run(work))
@@ -258,11 +258,11 @@ def test_close_cancels_the_work(client, connect, user):
 
     client.loop.run_until_complete(body())
     start = time.monotonic()
-    assert connect().make("once", user, ttl=60).run(end_at_once).ran
+    assert make_client().make("once", user, ttl=60).run(end_at_once).ran
     assert time.monotonic() - start < 5
 
 
-def test_result_is_stored_if_the_client_closes_after_the_work(client, connect, user):
+def test_result_is_stored_if_the_client_closes_after_the_work(client, make_client, user):
     closing = []
 
     async def charge():
@@ -274,14 +274,14 @@ def test_result_is_stored_if_the_client_closes_after_the_work(client, connect, u
         await closing[0]
 
     client.loop.run_until_complete(body())
-    assert connect().make("once", user, ttl=60).peek() == ("charged", False)
+    assert make_client().make("once", user, ttl=60).peek() == ("charged", False)
 
 
 async def end_at_once():
     return 5
 
 
-def test_no_work_starts_while_the_client_closes(client, connect, user):
+def test_no_work_starts_while_the_client_closes(client, make_client, user):
     async def body():
         async def clean_up():
             try:
@@ -298,7 +298,7 @@ def test_no_work_starts_while_the_client_closes(client, connect, user):
             await caller
 
     client.loop.run_until_complete(body())
-    assert connect().make("once", f"{user}-2", ttl=60).run(end_at_once).ran
+    assert make_client().make("once", f"{user}-2", ttl=60).run(end_at_once).ran
 
 
 async def test_failure_without_a_caller_is_logged(rt, user, caplog):

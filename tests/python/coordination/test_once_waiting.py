@@ -126,12 +126,12 @@ def test_callers_that_wait_for_each_other_get_a_deadlock_error(client, user):
 
 
 @pytest.mark.parametrize("outer", ["same object", "key as bytes", "other client"])
-def test_nested_run_under_the_same_key_is_rejected(client, connect, user, outer):
+def test_nested_run_under_the_same_key_is_rejected(client, make_client, user, outer):
     once = client.client.once(user, ttl=60)
     same_key = {
         "same object": once,
         "key as bytes": client.client.once(user.encode(), ttl=60),
-        "other client": connect().client.once(user, ttl=60),
+        "other client": make_client().client.once(user, ttl=60),
     }
 
     def run_again():

@@ -50,9 +50,9 @@ def hand_over(client, lock, name):
     waiting.result(10)
 
 
-def test_once_entities_and_rate_limits_are_separate(connect, user):
+def test_once_entities_and_rate_limits_are_separate(make_client, user):
     for number, prefix in enumerate([f"{user}-a", f"{user}-b", "redislock"]):
-        client = connect(prefix=prefix)
+        client = make_client(prefix=prefix)
         entity, limit = client.make("entity", user), client.make("rate_limit", user, 1, 3600)
         assert entity.get().value is None
         entity.put(number)

@@ -26,25 +26,25 @@ def url(api_and_database, request, tmp_path):
 
 
 @pytest.fixture
-def connect(api_and_database, url):
+def make_client(api_and_database, url):
     """Create clients, in blocking adapters; they are closed after the test."""
     clients = []
 
-    def connect(**options):
+    def make_client(**options):
         clients.append(SQL_ADAPTERS[api_and_database[0]](url, **options))
         if api_and_database[1] == "sqlite":
             clients[-1].migrate()
         return clients[-1]
 
-    yield connect
+    yield make_client
     for each in clients:
         each.close()
 
 
 @pytest.fixture
-def client(connect):
+def client(make_client):
     """A client with long limits, for many callers on a busy machine."""
-    return connect(lock_wait=20, timeout=30)
+    return make_client(lock_wait=20, timeout=30)
 
 
 @pytest.fixture

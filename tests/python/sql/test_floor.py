@@ -22,8 +22,8 @@ def test_withdrawals_stop_at_the_floor(client, strategies, user):
         assert changes == [(1, -3), (-9, -4)]
 
 
-def test_the_floor_of_a_call_replaces_that_of_the_client(connect, strategies, user):
-    client = connect(floor=-10)
+def test_the_floor_of_a_call_replaces_that_of_the_client(make_client, strategies, user):
+    client = make_client(floor=-10)
     for strategy in [*strategies, "naive"]:
         client.init(user, 0)
         assert client.withdraw(user, 1, strategy=strategy, floor=0).status == "insufficient"
@@ -53,8 +53,8 @@ def test_concurrent_withdrawals_stop_at_the_floor(client, strategies, user):
 
 
 @pytest.mark.parametrize("floor", [1, -(10**15), True, 1.5, "0"])
-def test_an_invalid_floor_is_refused(client, connect, user, floor):
+def test_an_invalid_floor_is_refused(client, make_client, user, floor):
     with pytest.raises((ValueError, TypeError), match="floor"):
-        connect(floor=floor)
+        make_client(floor=floor)
     with pytest.raises((ValueError, TypeError), match="floor"):
         client.withdraw_atomic(user, 1, floor=floor)

@@ -48,9 +48,11 @@ def test_longer_history_keeps_its_length(client, make_history, strategies, url, 
     ("options", "length", "kept"),
     [({}, 1, 2), ({}, 105, 100), ({}, 110, 100), ({"history_limit": 100}, 2000, 100)],
 )
-def test_short_history_and_explicit_limit_are_cut(connect, make_history, url, user, options, length, kept):
+def test_short_history_and_explicit_limit_are_cut(
+    make_client, make_history, url, user, options, length, kept
+):
     make_history(user, length)
-    assert connect(**options).withdraw(user, 1)
+    assert make_client(**options).withdraw(user, 1)
     assert versions(url, user) == list(range(2049 - kept, 2049))
 
 

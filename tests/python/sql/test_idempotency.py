@@ -46,8 +46,8 @@ def test_repeated_request_gets_the_recorded_status(client, strategies, user):
     assert client.deposit(user, 1, idempotency_key="over").status == "overflow"
 
 
-def test_idempotency_records_expire(connect, strategies, user, age_records):
-    client = connect(idempotency_ttl=1000)
+def test_idempotency_records_expire(make_client, strategies, user, age_records):
+    client = make_client(idempotency_ttl=1000)
     client.init(user, 100)
     for strategy in strategies:
         client.withdraw(user, 1, strategy=strategy, idempotency_key=strategy)

@@ -138,19 +138,19 @@ def test_reset_clears_histories_in_batches(client, user):
     assert [len(client.history(name)) for name in with_history] == [0, 0, 0, 0, 1]
 
 
-def test_the_history_is_trimmed_to_its_limit(connect, user):
-    client = connect(history_limit=5)
+def test_the_history_is_trimmed_to_its_limit(make_client, user):
+    client = make_client(history_limit=5)
     client.init(user, 1000)
     for _ in range(140):
         client.withdraw(user, 1, strategy="atomic")
     assert [each.balance for each in client.history(user)] == [860, 861, 862, 863, 864]
-    assert len(connect().history(user)) < 70  # older entries are deleted every 64 changes
-    without_history = connect(history_limit=0)
+    assert len(make_client().history(user)) < 70  # older entries are deleted every 64 changes
+    without_history = make_client(history_limit=0)
     without_history.init(user, 10)
     for strategy in SQLITE_STRATEGIES:
         without_history.withdraw(user, 1, strategy=strategy)
         without_history.withdraw(user, 1, strategy=strategy, idempotency_key=strategy)
-    assert (without_history.balance(user), connect().history(user)) == (6, [])
+    assert (without_history.balance(user), make_client().history(user)) == (6, [])
 
 
 def test_the_history_has_100_entries_by_default(client, user):
@@ -175,9 +175,9 @@ def test_no_update_is_lost_under_contention(client, strategies, user):
         assert len(history) == statuses["ok"]
 
 
-def test_waiting_callers_take_turns(connect, user):
+def test_waiting_callers_take_turns(make_client, user):
     """Otherwise, a caller that has just finished would often be served again before the others."""
-    client = connect(max_connections=1, lock_wait=0, timeout=30)
+    client = make_client(max_connections=1, lock_wait=0, timeout=30)
     client.init(user, 0)
     if isinstance(client.client, sql.Client):  # the first call waits until the other threads are in the queue
         queue = client.client._runner._queue
@@ -211,8 +211,8 @@ def test_sqlite_has_no_row_locks(client, user, strategy):
 
 
 @on_postgres
-def test_locked_row_gives_lock_busy(connect, postgres, user):
-    client = connect(lock_wait=0.05)
+def test_locked_row_gives_lock_busy(make_client, postgres, user):
+    client = make_client(lock_wait=0.05)
     client.init(user, 10)
     with psycopg.connect(postgres.url) as other:
         other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
@@ -275,11 +275,11 @@ def test_arguments_are_checked_before_anything_is_opened(api_and_database):
         client.close()
 
 
-def test_durations_are_seconds_or_timedeltas(connect, user):
+def test_durations_are_seconds_or_timedeltas(make_client, user):
     options = dict.fromkeys(
         ["connect_timeout", "idempotency_ttl", "lock_wait", "lock_lease"], timedelta(seconds=9)
     )
-    client = connect(timeout=timedelta(seconds=9), **options)
+    client = make_client(timeout=timedelta(seconds=9), **options)
     client.init(user, 3, timeout=timedelta(seconds=9))
     for nine in (9, 9.0, timedelta(seconds=9)):
         client.withdraw(user, 1, strategy="version", wait=nine, lease=nine, timeout=nine)
@@ -288,7 +288,7 @@ def test_durations_are_seconds_or_timedeltas(connect, user):
         with pytest.raises((TypeError, ValueError), match="timeout"):
             client.balance(user, timeout=value)
         with pytest.raises((TypeError, ValueError), match="timeout"):
-            connect(timeout=value)
+            make_client(timeout=value)
 
 
 @pytest.fixture

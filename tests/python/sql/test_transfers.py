@@ -48,9 +48,9 @@ def test_a_refused_transfer_changes_nothing_and_names_the_account_that_refused(c
     assert (client.balance(a), client.balance(b), client.history(a)) == (100, MAX_BALANCE - 5, [])
 
 
-def test_the_floor_of_the_client_limits_the_source(connect, accounts):
+def test_the_floor_of_the_client_limits_the_source(make_client, accounts):
     a, b, _ = accounts
-    client = connect(floor=-20)
+    client = make_client(floor=-20)
     assert client.transfer(a, b, 120).balances == {a: -20, b: 220}
     assert client.transfer(a, b, 1).refused_by == a
     assert client.transfer(b, a, 10).balances == {a: -10, b: 210}
@@ -121,9 +121,9 @@ def test_another_request_with_the_same_key_is_an_error(client, strategies, accou
     assert [client.balance(each) for each in accounts] == [70, 130, 70]
 
 
-def test_records_of_transfers_expire(connect, accounts, age_records):
+def test_records_of_transfers_expire(make_client, accounts, age_records):
     a, b, _ = accounts
-    client = connect(idempotency_ttl=1000)
+    client = make_client(idempotency_ttl=1000)
     transfers = [(1, "ok"), (1000, "insufficient")]
     for amount, status in transfers:
         assert client.transfer(a, b, amount, idempotency_key=status).status == status
@@ -160,8 +160,8 @@ def test_concurrent_transfers_with_one_key_move_money_once(client, accounts):
     assert (client.balance(a), client.balance(b)) == (70, 130)
 
 
-def test_concurrent_transfers_keep_the_total_and_the_floor(connect, accounts):
-    client = connect(floor=-50, lock_wait=20, timeout=30)
+def test_concurrent_transfers_keep_the_total_and_the_floor(make_client, accounts):
+    client = make_client(floor=-50, lock_wait=20, timeout=30)
     directions = itertools.permutations(accounts, 2)
     results = client.run_concurrently([[call("transfer", *each, 70)] * 10 for each in directions])
     assert {str(each.status) for each in results} <= {"ok", "insufficient"}
@@ -172,19 +172,19 @@ def test_concurrent_transfers_keep_the_total_and_the_floor(connect, accounts):
         assert all(each.balance >= -50 for each in entries)
 
 
-def test_transfers_trim_the_history_of_both_accounts(connect, accounts):
+def test_transfers_trim_the_history_of_both_accounts(make_client, accounts):
     a, b, _ = accounts
-    client = connect(history_limit=5)
+    client = make_client(history_limit=5)
     for _ in range(70):
         client.transfer(a, b, 1)
     for account in (a, b):
-        assert len(connect().history(account)) < 20
+        assert len(make_client().history(account)) < 20
 
 
 @on_postgres
-def test_a_transfer_from_or_to_a_locked_account_gives_lock_busy(connect, postgres, accounts):
+def test_a_transfer_from_or_to_a_locked_account_gives_lock_busy(make_client, postgres, accounts):
     a, b, _ = accounts
-    client = connect(lock_wait=0.05)
+    client = make_client(lock_wait=0.05)
     with psycopg.connect(postgres.url) as other:
         other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [b])
         for source, target in [(a, b), (b, a)]:

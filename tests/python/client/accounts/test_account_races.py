@@ -7,9 +7,9 @@ from shared.clients.adapters import call
 
 
 @pytest.fixture
-def client(connect):
+def client(make_client):
     """A client with a long timeout, for slow machines."""
-    return connect(timeout=30)
+    return make_client(timeout=30)
 
 
 def run_all(client, sequences):

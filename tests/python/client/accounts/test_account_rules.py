@@ -71,8 +71,8 @@ def test_lock_is_free_when_the_call_has_ended(client, user, user_has_100):
 
 
 @with_strategies
-def test_rule_that_raises_changes_nothing(connect, strategy, user):
-    client = connect(max_connections=1)  # the connection has to be free after each call
+def test_rule_that_raises_changes_nothing(make_client, strategy, user):
+    client = make_client(max_connections=1)  # the connection has to be free after each call
     client.init(user, 100)
 
     def refuse(account):

@@ -20,8 +20,8 @@ CALLS = {
 
 @on_server
 @pytest.mark.parametrize("name", CALLS)
-def test_changes_are_refused_while_the_stream_is_full(connect, raw, user, name):
-    client = connect(prefix=user, change_stream=True, backlog=3)
+def test_changes_are_refused_while_the_stream_is_full(make_client, raw, user, name):
+    client = make_client(prefix=user, change_stream=True, backlog=3)
     client.init("ann", 100)
     client.reserve("ann", 10, "open")
     client.make("stock", "ann").set(1)
@@ -36,9 +36,9 @@ def test_changes_are_refused_while_the_stream_is_full(connect, raw, user, name):
 
 @on_server
 @pytest.mark.parametrize("name", [name for name in CALLS if name != "reserve"])
-def test_first_change_creates_the_stream(connect, raw, user, name):
+def test_first_change_creates_the_stream(make_client, raw, user, name):
     """All keys are as in the usual case, so only the option keeps a script from its short path."""
-    client = connect(prefix=user, change_stream=True)
+    client = make_client(prefix=user, change_stream=True)
     client.init("ann", 100)
     client.make("stock", "ann").set(1)
     raw.delete(f"{user}:changes")

@@ -31,8 +31,8 @@ CHANGES = {
 @pytest.mark.parametrize(
     ("limit", "before", "after"), [(None, 110, 100), (None, 111, 111), (None, 300, 300), (100, 300, 100)]
 )
-def test_only_an_explicit_limit_shortens_a_long_history(connect, user, change, limit, before, after):
-    application, script = connect(history_limit=2000), connect(history_limit=limit)
+def test_only_an_explicit_limit_shortens_a_long_history(make_client, user, change, limit, before, after):
+    application, script = make_client(history_limit=2000), make_client(history_limit=limit)
     application.init(user, 1000)
     for amount in range(1, before + 1):
         application.deposit(user, amount)

@@ -38,9 +38,9 @@ def overwrite(raw, key, key_type):
 
 
 @pytest.fixture
-def client(connect):
+def client(make_client):
     """A client whose locks do not expire during a test."""
-    return connect(lock_lease=600)
+    return make_client(lock_lease=600)
 
 
 @pytest.fixture

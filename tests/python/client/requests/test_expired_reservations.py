@@ -54,8 +54,8 @@ def test_balances_in_other_results_contain_the_money(client, user, user_has_100)
 
 
 @on_server
-def test_change_stream_contains_the_money(connect, user, raw):
-    client = connect(prefix=user, change_stream=True)
+def test_change_stream_contains_the_money(make_client, user, raw):
+    client = make_client(prefix=user, change_stream=True)
     client.init("ann", 100)
     reserve_briefly(client.reserve, "ann", 60, "expired")
     client.withdraw_lua("ann", 10)

@@ -139,8 +139,8 @@ def test_only_the_whole_rest_follows_a_hundred_partial_refunds(shop, rest):
 
 
 @on_server
-def test_refund_keeps_the_charge_and_no_call_shortens_this(connect, raw, user):
-    client = connect(idempotency_ttl=1000)
+def test_refund_keeps_the_charge_and_no_call_shortens_this(make_client, raw, user):
+    client = make_client(idempotency_ttl=1000)
     record = client.client.keys(user)["once"] + "c"
     client.init(user, 100)
     client.withdraw(user, 30, idempotency_key="c", idempotency_ttl=100)

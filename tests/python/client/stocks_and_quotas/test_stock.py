@@ -225,10 +225,10 @@ def test_concurrent_reservations_respect_the_limit(client, user):
 
 
 @on_server
-def test_stock_key_uses_existing_levels(connect, raw, user, strategy):
+def test_stock_key_uses_existing_levels(make_client, raw, user, strategy):
     name = f"stock:product:{user}"
     raw.set(name, "3")
-    client = connect(stock_key="stock:product:{sku}")
+    client = make_client(stock_key="stock:product:{sku}")
     stock = client.make("stock", user)
     assert stock.order(1, "o1", strategy=strategy).balance == 2
     assert stock.order(1, "o2", user="bob", limit=1)

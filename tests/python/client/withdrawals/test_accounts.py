@@ -200,8 +200,8 @@ def test_history_with_a_limit(client, user, user_has_10):
 
 @with_strategies
 @pytest.mark.parametrize("limit", [0, 1, 3])
-def test_history_limit_of_the_client(connect, client, strategy, limit, user):
-    limited = connect(history_limit=limit)
+def test_history_limit_of_the_client(make_client, client, strategy, limit, user):
+    limited = make_client(history_limit=limit)
     limited.init(user, 10)
     for balance in range(9, 4, -1):
         assert limited.withdraw_by(strategy, user, 1).balance == balance
@@ -211,10 +211,10 @@ def test_history_limit_of_the_client(connect, client, strategy, limit, user):
     assert [e.amount for e in client.history(user)] == [3, 2, -1][:limit]
 
 
-def test_lower_history_limit_shortens_the_history_at_the_next_move(connect, client, user, user_has_100):
+def test_lower_history_limit_shortens_the_history_at_the_next_move(make_client, client, user, user_has_100):
     for _ in range(5):
         assert client.withdraw(user, 1)
-    assert connect(history_limit=2).move({user: -1})
+    assert make_client(history_limit=2).move({user: -1})
     assert [e.balance for e in client.history(user)] == [94, 95]
 
 
@@ -254,8 +254,8 @@ def test_similar_user_names_are_different_accounts(client, user):
     assert [len(client.history(each)) for each in names] == [1] * len(names)
 
 
-def test_keys_with_a_prefix(connect, user):
-    client = connect(prefix="shop")
+def test_keys_with_a_prefix(make_client, user):
+    client = make_client(prefix="shop")
     assert client.client.keys(user) == {
         "balance": f"shop:{{{user}}}:balance",
         "history": f"shop:{{{user}}}:history",
@@ -263,7 +263,7 @@ def test_keys_with_a_prefix(connect, user):
         "once": f"shop:{{{user}}}:once:",
         "reservations": f"shop:{{{user}}}:reservations",
     }
-    assert connect(prefix="").client.keys(7)["balance"] == "{7}:balance"
+    assert make_client(prefix="").client.keys(7)["balance"] == "{7}:balance"
 
 
 @on_server
@@ -279,8 +279,8 @@ def test_keys_returns_the_stored_keys(client, user, raw):
     assert not raw.exists(keys["lock"])
 
 
-def test_accounts_with_different_prefixes_are_independent(connect, user):
-    one, other = connect(prefix="one"), connect(prefix="other")
+def test_accounts_with_different_prefixes_are_independent(make_client, user):
+    one, other = make_client(prefix="one"), make_client(prefix="other")
     one.init(user, 1)
     assert other.balance(user) is None
 
@@ -290,8 +290,8 @@ def test_accounts_with_different_prefixes_are_independent(connect, user):
 
 @with_strategies
 @on_server
-def test_balance_key_uses_existing_balances(connect, strategy, user, raw):
-    client = connect(balance_key="acct:{user}:bal")
+def test_balance_key_uses_existing_balances(make_client, strategy, user, raw):
+    client = make_client(balance_key="acct:{user}:bal")
     raw.set(f"acct:{user}:bal", "50")
     assert client.balance(user) == 50
     assert client.withdraw_by(strategy, user, 8).balance == 42
@@ -300,8 +300,8 @@ def test_balance_key_uses_existing_balances(connect, strategy, user, raw):
 
 
 @pytest.mark.parametrize("template", ["acct:{user}:bal", "{user}", "acct:{{user}}", "{shop}:{user}"])
-def test_all_operations_with_balance_key(connect, template, user):
-    client = connect(balance_key=template)
+def test_all_operations_with_balance_key(make_client, template, user):
+    client = make_client(balance_key=template)
     client.init(user, 10)
     for strategy in STRATEGIES:
         client.withdraw_by(strategy, user, 1)
@@ -311,8 +311,8 @@ def test_all_operations_with_balance_key(connect, template, user):
     assert client.client.keys(user)["balance"] == template.replace("{user}", user)
 
 
-def test_balance_key_restricts_the_characters_of_user_names(connect):
-    client = connect(balance_key="acct:{user}:bal")
+def test_balance_key_restricts_the_characters_of_user_names(make_client):
+    client = make_client(balance_key="acct:{user}:bal")
     for name in ["a{b", "a}b", "a\rb", "a\nb", "a\0b"]:
         with pytest.raises(ValueError, match="user"):
             client.balance(name)
@@ -322,8 +322,8 @@ def test_balance_key_restricts_the_characters_of_user_names(connect):
 
 
 @on_server
-def test_timeout_of_a_call(connect, client, user):
+def test_timeout_of_a_call(make_client, client, user):
     client.init(user, 1)
     with pytest.raises(redislock.TimeoutError, match="timed out after 1e-09 s"):
-        connect().withdraw_lua(user, 1, timeout=1e-9)  # expires before a connection is made
+        make_client().withdraw_lua(user, 1, timeout=1e-9)  # expires before a connection is made
     assert client.balance(user, timeout=5) == 1

@@ -53,16 +53,16 @@ def url(sentinel):
 
 
 @pytest.fixture
-def connect(connect, user):
+def make_client(make_client, user):
     """Create clients of a master with one replica, for which they wait as long as necessary."""
-    return functools.partial(connect, prefix=user, acks_timeout=10)
+    return functools.partial(make_client, prefix=user, acks_timeout=10)
 
 
 # The other APIs create the same operations.
 @pytest.mark.parametrize("api_and_backend", [("threads", "server")])
 @pytest.mark.parametrize("name", CHANGES)
-def test_repeated_call_waits_for_the_replicas_again_and_changes_nothing(connect, name):
-    client, impatient = connect(), connect(acks_timeout=0.05)
+def test_repeated_call_waits_for_the_replicas_again_and_changes_nothing(make_client, name):
+    client, impatient = make_client(), make_client(acks_timeout=0.05)
     for user in ("ann", "{x}a", "{x}b"):
         client.init(user, 100)
     client.reserve("ann", 1, "open")
@@ -80,19 +80,19 @@ def test_repeated_call_waits_for_the_replicas_again_and_changes_nothing(connect,
 
 
 @on_server
-def test_call_overrides_the_option_of_the_client(connect):
-    client = connect(acks=REPLICAS + 1, acks_timeout=0.05)
+def test_call_overrides_the_option_of_the_client(make_client):
+    client = make_client(acks=REPLICAS + 1, acks_timeout=0.05)
     with pytest.raises(NotReplicatedError):
         client.init("ann", 100)
     assert client.withdraw_lua("ann", 1, acks=0).balance == 99
     assert client.balance("ann") == 99
-    client = connect(acks=REPLICAS)
+    client = make_client(acks=REPLICAS)
     assert client.withdraw_lua("ann", 1).balance == 98
 
 
 @on_server
-def test_reservation_is_confirmed_with_the_acks_of_reserve(connect):
-    client = connect(acks_timeout=0.05)
+def test_reservation_is_confirmed_with_the_acks_of_reserve(make_client):
+    client = make_client(acks_timeout=0.05)
     client.init("ann", 100)
     reservation = client.reserve("ann", 1, "r", acks=0)
     reservation._acks = REPLICAS + 1
@@ -102,10 +102,10 @@ def test_reservation_is_confirmed_with_the_acks_of_reserve(connect):
 
 @pytest.mark.parametrize("api_and_backend", [("threads", "server")])
 @pytest.mark.parametrize("kind", LOCKS)
-def test_lock_without_enough_replicas_is_released(connect, name, kind):
+def test_lock_without_enough_replicas_is_released(make_client, name, kind):
     with pytest.raises(NotReplicatedError):
-        LOCKS[kind](connect(acks_timeout=0.05).client, name, REPLICAS + 1).acquire()
-    lock = LOCKS[kind](connect().client, name, REPLICAS)
+        LOCKS[kind](make_client(acks_timeout=0.05).client, name, REPLICAS + 1).acquire()
+    lock = LOCKS[kind](make_client().client, name, REPLICAS)
     assert lock.acquire(wait=5)
     lock.release()
 

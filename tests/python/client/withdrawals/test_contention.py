@@ -10,9 +10,9 @@ import redislock
 
 
 @pytest.fixture
-def client(connect):
+def client(make_client):
     """A client with a long timeout, for slow machines."""
-    return connect(timeout=30)
+    return make_client(timeout=30)
 
 
 def count_statuses(results):
@@ -30,8 +30,8 @@ def check_history(client, user, initial_balance, results):
         assert newer.balance == older.balance + newer.amount
 
 
-def test_concurrent_withdrawals_from_one_account(connect, strategy, user):
-    client = connect(history_limit=128)
+def test_concurrent_withdrawals_from_one_account(make_client, strategy, user):
+    client = make_client(history_limit=128)
     client.init(user, 1000)
     results = client.run_concurrently([[call(f"withdraw_{strategy}", user, 3)] * 2] * 64)
     statuses = count_statuses(results)
@@ -60,8 +60,8 @@ def test_strategies_and_deposits_can_be_mixed(client, user):
 
 
 @pytest.mark.parametrize("max_connections", [32, 2])  # with 2, callers wait for a connection
-def test_withdrawals_from_different_accounts_do_not_conflict(connect, max_connections, user):
-    client = connect(max_connections=max_connections, timeout=30)
+def test_withdrawals_from_different_accounts_do_not_conflict(make_client, max_connections, user):
+    client = make_client(max_connections=max_connections, timeout=30)
     users = [f"{user}-{i}" for i in range(32)]
     for each in users:
         client.init(each, 10)

@@ -136,8 +136,8 @@ def test_records_survive_init_and_delete(client, strategy, user, user_has_10):
 
 @with_keyed_methods
 @on_server
-def test_records_expire_after_idempotency_ttl(connect, method, user, raw):
-    client = connect(idempotency_ttl=100)
+def test_records_expire_after_idempotency_ttl(make_client, method, user, raw):
+    client = make_client(idempotency_ttl=100)
     client.init(user, 10)
     change(client, method, user, 3, "k")
     key = client.client.keys(user)["once"] + "k"
@@ -155,8 +155,8 @@ def test_key_of_maximum_length(client, method, user, user_has_10):
 
 
 @with_keyed_methods
-def test_concurrent_calls_with_one_key_charge_once(connect, method, user):
-    client = connect(timeout=30)
+def test_concurrent_calls_with_one_key_charge_once(make_client, method, user):
+    client = make_client(timeout=30)
     client.init(user, 1000)
     results = client.run_concurrently([[call(method, user, 3, idempotency_key="k")]] * 50)
     successful = [each for each in results if isinstance(each, redislock.Result) and each.status == "ok"]
@@ -170,8 +170,8 @@ def test_concurrent_calls_with_one_key_charge_once(connect, method, user):
     assert change(client, method, user, 3, "k").replayed
 
 
-def test_concurrent_calls_with_several_keys_charge_once_per_key(connect, strategy, user):
-    client = connect(timeout=30)
+def test_concurrent_calls_with_several_keys_charge_once_per_key(make_client, strategy, user):
+    client = make_client(timeout=30)
     client.init(user, 1000)
     sequences = [
         [call(f"withdraw_{strategy}", user, 1, idempotency_key=f"k{i % 8}", **RETRY_OPTIONS[strategy])]

@@ -28,8 +28,8 @@ def test_withdrawal_waits_for_a_held_lock_until_the_timeout(client, user, raw, l
     assert raw.get(lock) == "another token"
 
 
-def test_withdrawal_without_wait_tries_once(connect, user, raw, lock):
-    client = connect(lock_wait=0)
+def test_withdrawal_without_wait_tries_once(make_client, user, raw, lock):
+    client = make_client(lock_wait=0)
     client.init(user, 10)
     raw.set(lock, "another token", px=60_000)
     result = client.withdraw_lock(user, 1)

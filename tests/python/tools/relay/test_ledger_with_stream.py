@@ -11,14 +11,14 @@ import redislock
 
 
 @pytest.fixture
-def connect(own_server, stack):
+def make_client(own_server, stack):
     """Make further clients of the server."""
     return lambda **options: stack.enter_context(redislock.Client(own_server.url, timeout=30, **options))
 
 
-def test_watch_withdraws_once_after_the_scripts_were_flushed(connect, raw):
+def test_watch_withdraws_once_after_the_scripts_were_flushed(make_client, raw):
     """EXEC also succeeds if the script in it is unknown."""
-    client = connect(change_stream=True)
+    client = make_client(change_stream=True)
     client.init("ann", 100)
     assert client.withdraw_watch("ann", 10)
     raw.script_flush()
@@ -28,8 +28,8 @@ def test_watch_withdraws_once_after_the_scripts_were_flushed(connect, raw):
     assert entries == [("init", "100"), ("watch", "-10"), ("watch", "-30")]
 
 
-def test_create_writes_an_entry_only_for_a_new_account(connect, raw):
-    client = connect(change_stream=True)
+def test_create_writes_an_entry_only_for_a_new_account(make_client, raw):
+    client = make_client(change_stream=True)
     assert [client.create("ann", balance).created for balance in (100, 5)] == [True, False]
     assert [(fields["strategy"], fields["amount"]) for _, fields in raw.xrange(STREAM)] == [("create", "100")]
 
@@ -57,11 +57,11 @@ def calls_of(client, ann, bob):
 
 
 @pytest.mark.parametrize("command", ["xadd", "set", "incrby", "zadd", "zrem", "lpush", "del", "pexpireat"])
-def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay, raw, database, command):
+def test_refused_write_leaves_data_and_stream_in_agreement(bank, make_client, relay, raw, database, command):
     """A call either succeeds, or changes nothing."""
     require_permission_check()
     raw.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", f"-{command}")
-    calls = calls_of(connect(change_stream=True, username="app", password="secret"), "ann", "bob")
+    calls = calls_of(make_client(change_stream=True, username="app", password="secret"), "ann", "bob")
     refused = []
 
     def readable_contents():
