@@ -31,7 +31,7 @@ from redislock import sql
 from redislock._tools.relay.relay import Relay
 from redislock._tools.servers.cluster import TemporaryCluster
 
-pytestmark = needs_shims
+pytestmark = [pytest.mark.gate, *needs_shims]
 
 FORMAT = 1
 """The format that this version writes."""

@@ -8,7 +8,7 @@ from shared.models.reservation_machine import ReservationMachine
 from shared.processes import programs
 from shared.timing.clocks import FROM_FILE, compile_shim, needs_shims
 
-pytestmark = needs_shims
+pytestmark = [pytest.mark.gate, *needs_shims]
 
 
 @pytest.mark.ci

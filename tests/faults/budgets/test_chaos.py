@@ -19,6 +19,8 @@ from shared.timing.waiting import in_background, wait_until
 import redislock.asyncio
 from redislock import OutcomeUnknownError
 
+pytestmark = pytest.mark.gate
+
 INITIAL_BALANCE = 10**6
 SECONDS = 2.5
 

@@ -20,6 +20,8 @@ from shared.timing.waiting import in_background, wait_until
 import redislock
 from redislock import OutcomeUnknownError
 
+pytestmark = pytest.mark.gate
+
 INITIAL_BALANCE = 10**6
 # The end of a reply contains the server's time in microseconds, whose length varies.
 VARIABLE_BYTES = 6

@@ -12,6 +12,8 @@ from shared.timing.waiting import at_most, in_background, wait_until
 import redislock
 import redislock.asyncio
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(params=[pytest.param("asyncio", marks=pytest.mark.threads), "gevent"])
 def runtime(request, proxy):

@@ -22,6 +22,8 @@ from redislock._tools.servers.group import read_info
 from redislock._tools.servers.redis import send_command
 from redislock._tools.servers.sentinel import TemporarySentinel
 
+pytestmark = pytest.mark.gate
+
 HELD_BYTES = 10  # less than any last command, such as EXEC
 
 CHECKS = {

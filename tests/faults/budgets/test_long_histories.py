@@ -6,7 +6,7 @@ from shared.timing.waiting import in_background
 
 import redislock
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 MAX_REPLY = 64 << 20
 LIMIT = 1_000_000

@@ -10,6 +10,8 @@ from shared.timing.waiting import wait_until
 
 from redislock import OutcomeUnknownError, ReservationError
 
+pytestmark = pytest.mark.gate
+
 # If a repeated attempt fails, the client cannot know what the first one has done. Both name the mistake.
 REFUSED = (ValueError, OutcomeUnknownError)
 

@@ -6,6 +6,8 @@ import time
 import pytest
 from shared.processes.programs import start_python
 
+pytestmark = pytest.mark.gate
+
 PROGRAM = """
 import sys
 import redislock

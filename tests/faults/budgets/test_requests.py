@@ -16,6 +16,8 @@ from shared.timing.waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.threads
 @pytest.mark.parametrize("operation", CHANGES)

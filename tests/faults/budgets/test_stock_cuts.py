@@ -14,6 +14,8 @@ from shared.timing.waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
 
+pytestmark = pytest.mark.gate
+
 STRATEGIES = ["lua", "lock", "watch"]
 START = 500_000  # of stock, account and limit; so all replies have the same length
 

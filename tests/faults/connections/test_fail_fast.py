@@ -23,6 +23,8 @@ from redislock._tools.servers.cluster import TemporaryCluster
 from redislock._tools.servers.redis import send_command
 from redislock._tools.servers.sentinel import TemporarySentinel
 
+pytestmark = pytest.mark.gate
+
 OPTIONS = {"fail_fast": True, "timeout": 20}
 IDLE = 0.02  # after this many seconds, the client checks a connection before it sends a request
 

@@ -19,6 +19,8 @@ from shared.timing.waiting import in_background, wait_until
 import redislock
 from redislock._tools.servers.redis import check_port
 
+pytestmark = pytest.mark.gate
+
 WAIT = 30  # seconds; no call needs that long
 
 

@@ -5,6 +5,8 @@ import sys
 import pytest
 from shared.processes import programs
 
+pytestmark = pytest.mark.gate
+
 # Calls a new client with 0, 1, 2 ... descriptors, so that each place that needs one fails once.
 PROGRAM = """
     import asyncio, gc, os, resource, sys, time

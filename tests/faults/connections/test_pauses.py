@@ -13,6 +13,8 @@ import redislock
 from redislock._tools.servers.group import read_info
 from redislock._tools.servers.redis import send_command
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.ci
 def test_withdrawals_succeed_after_a_pause_of_writes(own_server, connect):

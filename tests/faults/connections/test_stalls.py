@@ -12,6 +12,8 @@ from shared.timing.waiting import in_background, wait_until
 import redislock
 import redislock.asyncio
 
+pytestmark = pytest.mark.gate
+
 
 def all_slots_on(*nodes):
     """Return a reply to CLUSTER SLOTS. The first node is the master, and the others are its replicas."""

@@ -33,7 +33,7 @@ from redislock import ConfigurationError, OutcomeUnknownError, _core
 from redislock._tools.servers.cluster import TemporaryCluster
 from redislock._tools.servers.redis import ServerError, TemporaryServer, check_port, send_command
 
-pytestmark = needs_tls
+pytestmark = [pytest.mark.gate, *needs_tls]
 
 SECRET = "correct-horse-battery"
 

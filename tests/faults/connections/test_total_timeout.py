@@ -8,7 +8,7 @@ from shared.timing.waiting import at_most
 
 import redislock
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 
 def delay_replies(client, monkeypatch, seconds):

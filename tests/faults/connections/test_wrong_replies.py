@@ -9,6 +9,8 @@ from shared.suite.matrix import LONG
 
 from redislock import ProtocolError, ServerError, WrongTypeError
 
+pytestmark = pytest.mark.gate
+
 HANDSHAKES = {"resp2": b"-ERR unknown command 'HELLO'\r\n", "resp3": HELLO}
 LONGER = [(2, 10), (3, 10)] if LONG else [(2, 4)]  # seeds and seconds
 

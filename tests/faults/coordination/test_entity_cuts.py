@@ -10,6 +10,8 @@ from shared.timing.waiting import in_background, wait_until
 import redislock
 from redislock import ConcurrencyError, OutcomeUnknownError
 
+pytestmark = pytest.mark.gate
+
 ETAG_HISTORY = 32  # writes that the server remembers
 unique = itertools.count()
 

@@ -11,6 +11,8 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.ci
 @pytest.mark.parametrize("close_mode", ["fin", "rst"])

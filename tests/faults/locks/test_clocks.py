@@ -8,7 +8,7 @@ from shared.processes import programs
 from shared.timing.clocks import FROM_FILE, JUMPING, compile_shim, needs_shims
 from shared.timing.waiting import in_background, wait_until
 
-pytestmark = needs_shims
+pytestmark = [pytest.mark.gate, *needs_shims]
 
 
 @pytest.fixture

@@ -15,6 +15,8 @@ from shared.suite.matrix import LONG
 from shared.suite.sampling import sample
 from shared.timing.waiting import in_background, wait_until
 
+pytestmark = pytest.mark.gate
+
 LEASE = 30.0
 
 

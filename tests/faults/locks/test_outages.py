@@ -9,7 +9,7 @@ from redislock._tools.servers.cluster import TemporaryCluster
 
 TIMEOUT = 1.5  # seconds; a call that must succeed survives a pause
 
-pytestmark = pytest.mark.ci  # each test waits for the timeout
+pytestmark = [pytest.mark.gate, pytest.mark.ci]  # each test waits for the timeout
 
 
 @pytest.fixture(params=[{"port": 0}, {}], ids=["tcp", "unix"])

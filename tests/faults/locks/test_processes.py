@@ -15,6 +15,8 @@ from shared.locks.native_locks import queue_key
 from shared.processes import programs
 from shared.timing.waiting import in_background, wait_until
 
+pytestmark = pytest.mark.gate
+
 # A write protected by a fencing token: it is refused if a newer token was seen.
 FENCED_WRITE = """
     local seen = tonumber(redis.call('GET', KEYS[2]) or 0)

@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def network(own_server, make_proxy):

@@ -10,6 +10,8 @@ from shared.timing.waiting import wait_until
 
 import redislock
 
+pytestmark = pytest.mark.gate
+
 REFUSALS = {
     "password": (lambda raw: raw.config_set("requirepass", "changed"), "password"),
     "maxclients": (lambda raw: raw.config_set("maxclients", 1), "max number of clients"),

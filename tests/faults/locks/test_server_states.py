@@ -11,6 +11,8 @@ from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock
 
+pytestmark = pytest.mark.gate
+
 NAME = "report"
 
 

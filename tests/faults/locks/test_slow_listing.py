@@ -10,7 +10,7 @@ from shared.processes.command_line import invoke
 
 import redislock
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 TIMEOUT = 1.0
 DELAY = 0.1

@@ -12,7 +12,7 @@ from shared.timing.waiting import in_background
 
 import redislock
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 
 def make_slow_script(raw, seconds):

@@ -16,6 +16,8 @@ from shared.timing.waiting import wait_until
 
 import redislock.asyncio
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(params=["memory", "server"])
 def url(request, user):

@@ -15,6 +15,8 @@ from shared.timing.waiting import at_most, wait_until
 
 import redislock.asyncio
 
+pytestmark = pytest.mark.gate
+
 MAX_CONNECTIONS = 2
 # No lock expires by itself.
 OPTIONS = {

@@ -13,6 +13,8 @@ from shared.timing.waiting import at_most, in_background, wait_until
 
 from redislock import ClosedError, OutcomeUnknownError
 
+pytestmark = pytest.mark.gate
+
 # `silent` is the URL of a server that accepts connections, but answers no calls.
 PREAMBLE = """
 import asyncio, atexit, gc, logging, os, sys, threading, time

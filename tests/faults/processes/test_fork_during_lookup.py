@@ -8,6 +8,7 @@ from shared.processes import programs
 from shared.timing.clocks import needs_shims
 
 pytestmark = [
+    pytest.mark.gate,
     pytest.mark.ci,
     *needs_shims,
     pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="sets the DNS server of glibc"),

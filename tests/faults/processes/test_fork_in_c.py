@@ -5,6 +5,8 @@ import textwrap
 import pytest
 from shared.processes import programs
 
+pytestmark = pytest.mark.gate
+
 START = """
     import asyncio, atexit, gc, os, pathlib, re, sys, threading, time, weakref
     import redislock, redislock.asyncio

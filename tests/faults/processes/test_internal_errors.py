@@ -7,6 +7,7 @@ import pytest
 from shared.processes import programs
 
 pytestmark = [
+    pytest.mark.gate,
     pytest.mark.ci,
     pytest.mark.skipif(sys.platform != "linux", reason="LD_PRELOAD needs Linux"),
     pytest.mark.skipif(not shutil.which("c++"), reason="no C++ compiler to build the library that throws"),

@@ -5,7 +5,11 @@ import sys
 import pytest
 from shared.processes import programs
 
-pytestmark = [pytest.mark.ci, pytest.mark.skipif(sys.version_info < (3, 15), reason="has no lazy imports")]
+pytestmark = [
+    pytest.mark.gate,
+    pytest.mark.ci,
+    pytest.mark.skipif(sys.version_info < (3, 15), reason="has no lazy imports"),
+]
 
 # The mode of Python, and how the program imports redislock.
 STYLES = {"all": ("all", "import redislock"), "lazy import": ("normal", "lazy import redislock")}

@@ -9,6 +9,8 @@ from shared.processes import programs
 
 import redislock
 
+pytestmark = pytest.mark.gate
+
 NAMES = "lock semaphore read write a b not-renewed first second"
 
 # Arguments: the URL, a name, the start method, what runs the job, the job, and who imports redislock first.

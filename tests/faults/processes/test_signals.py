@@ -11,6 +11,8 @@ from shared.network.sigpipe import check_sigpipe
 from shared.processes import programs
 from shared.timing.waiting import in_background, wait_until
 
+pytestmark = pytest.mark.gate
+
 INTERRUPTED = """
     import signal, sys, threading, time, redislock
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -6,6 +6,8 @@ import pytest
 from shared.processes.programs import run_python
 from shared.suite.matrix import LONG, choose_seed
 
+pytestmark = pytest.mark.gate
+
 SIGNALS = 2000 if LONG else 200
 
 PROGRAM = """

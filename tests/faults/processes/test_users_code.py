@@ -14,6 +14,8 @@ import pytest
 from shared.clients.balance_changes import others_in_ci
 from shared.processes import programs
 
+pytestmark = pytest.mark.gate
+
 PREAMBLE = """
     import gc, logging, sys, time
     import redislock

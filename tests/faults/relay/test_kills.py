@@ -23,6 +23,8 @@ import redislock.testing
 from redislock._tools.relay.relay import Relay
 from redislock.testing import TemporaryPostgres
 
+pytestmark = pytest.mark.gate
+
 STOCK, ORDERS, RETURNED = 60, 72, 5
 SEEDS = 20 if LONG else 6  # three seeds in a row kill each process once
 

@@ -23,7 +23,7 @@ import redislock.asyncio
 from redislock._tools.servers.redis import HOST, send_command
 from redislock._tools.servers.sentinel import TemporarySentinel
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 
 @pytest.fixture

@@ -19,6 +19,8 @@ import redislock
 from redislock._tools.servers.redis import send_command
 from redislock._tools.servers.sentinel import TemporarySentinel
 
+pytestmark = pytest.mark.gate
+
 # ---- One of three Sentinels is wrong
 # These tests need real time, because the client waits only briefly for further answers after the first one.
 

@@ -15,7 +15,7 @@ import redislock
 from redislock._tools.servers.group import read_info
 from redislock._tools.servers.redis import TemporaryServer, send_command
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 KEY = {"idempotency_key": "key"}
 

@@ -16,6 +16,8 @@ import redislock
 from redislock._tools.servers.redis import send_command
 from redislock.testing import TemporaryCluster
 
+pytestmark = pytest.mark.gate
+
 EVICTING = {"maxmemory": "64mb", "maxmemory-policy": "volatile-lru"}
 PERSISTENT = {"appendonly": "yes", "appendfsync": "always", "aof-load-truncated": "no"}
 

@@ -10,7 +10,7 @@ from shared.network.proxy import Proxy
 import redislock
 from redislock._tools.servers.cluster import TemporaryCluster
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 NAMES = [f"user-{number}" for number in range(4000)]  # several pages
 DURABLE = {"appendonly": "yes", "appendfsync": "always"}

@@ -20,6 +20,8 @@ from shared.suite.sampling import sample
 
 import redislock
 
+pytestmark = pytest.mark.gate
+
 LIMITED = {"username": "u", "password": "pw"}
 # Times, the ids of the stream's entries, and the random tokens of reservations, quotas and `create`.
 VARIABLE = re.compile(r"\b\d{13}(-\d+)?\b|\b[0-9a-f]{32}\b")

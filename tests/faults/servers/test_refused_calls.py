@@ -16,6 +16,8 @@ from redislock._tools.servers.allowed import loopback
 from redislock._tools.servers.redis import send_command
 from redislock.testing import TemporaryCluster, TemporarySentinel
 
+pytestmark = pytest.mark.gate
+
 EVICTING = {"maxmemory": "64mb", "maxmemory-policy": "volatile-lru"}
 
 READS = ("accounts", "balance", "expires_at", "health", "history", "outcome", "reservations", "level", "peek")

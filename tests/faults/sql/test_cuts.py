@@ -29,6 +29,8 @@ from redislock import sql
 from redislock.sql import asyncio as async_sql
 from redislock.testing import TemporaryPostgres
 
+pytestmark = pytest.mark.gate
+
 STRATEGIES = ["atomic", "version", "for_update", "serializable"]
 INITIAL_BALANCE = 10**6
 LOCK_WAITS = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock'"

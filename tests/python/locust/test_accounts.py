@@ -6,7 +6,7 @@ import pytest
 from shared.locust.locust_runs import balance_of, in_one_and_two_processes, needs_locust
 from shared.locust.locust_site import START
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 WITHDRAW = "self.client.withdraw('ann', 3)"
 

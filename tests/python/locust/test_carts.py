@@ -5,7 +5,7 @@ from shared.locust.locust_runs import in_one_and_two_processes, needs_locust, ru
 
 import redislock
 
-pytestmark = [needs_locust, pytest.mark.ci, pytest.mark.usefixtures("locust_processes")]
+pytestmark = [pytest.mark.gate, needs_locust, pytest.mark.ci, pytest.mark.usefixtures("locust_processes")]
 
 USERS = 8
 

@@ -3,7 +3,7 @@
 import pytest
 from shared.locust.locust_runs import in_one_and_two_processes, needs_locust
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 
 def set_code(code, event="quitting"):

@@ -4,7 +4,7 @@ import pytest
 from shared.locust.locust_runs import balance_of, in_one_and_two_processes, needs_locust, run_locust
 from shared.locust.locust_site import START, wait_until
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 NOWHERE = "redis://127.0.0.1:1"
 

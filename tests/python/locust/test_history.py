@@ -9,7 +9,7 @@ from shared.processes import fork_server
 
 import redislock
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 RESERVED = r"passed, but [\d,]+ stayed reserved on ann"
 

@@ -6,7 +6,7 @@ import pytest
 from shared.locust.locust_runs import buyer, needs_locust, run_program
 from shared.processes.programs import run_python
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 LIBRARY = """
 import json, locust

@@ -17,7 +17,7 @@ from shared.locust.locust_runs import (
 
 import redislock
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 STRATEGIES = ("withdraw_lua", "withdraw_lock", "withdraw_watch")
 START = 10_000_000

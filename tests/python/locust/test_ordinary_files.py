@@ -5,11 +5,12 @@ import json
 import re
 import time
 
+import pytest
 import redis
 from shared.locust.locust_runs import balance_of, in_one_and_two_processes, needs_locust, run_locust
 from shared.locust.locust_site import START
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 WITHDRAW = "self.client.withdraw('ann', 3)"
 

@@ -6,7 +6,7 @@ from shared.locust.locust_site import START
 
 import redislock
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 WITHDRAW = "self.client.withdraw('ann', 3)"
 REAL = 24_983

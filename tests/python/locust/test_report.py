@@ -6,7 +6,7 @@ import pytest
 from shared.locust.locust_runs import needs_locust
 from shared.locust.locust_site import wait_until
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 THREE_LATENCIES = """
 from locust import constant, events, task

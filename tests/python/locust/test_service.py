@@ -13,9 +13,12 @@ import pytest
 from shared.examples.web_application import serve
 from shared.locust.locust_runs import balance_of, in_one_and_two_processes, run_locust
 
-pytestmark = pytest.mark.skipif(
-    not all(map(find_spec, ("locust", "fastapi", "uvicorn"))), reason="a package is not installed"
-)
+pytestmark = [
+    pytest.mark.gate,
+    pytest.mark.skipif(
+        not all(map(find_spec, ("locust", "fastapi", "uvicorn"))), reason="a package is not installed"
+    ),
+]
 
 
 @pytest.fixture(scope="module")

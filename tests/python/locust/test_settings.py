@@ -12,7 +12,7 @@ from shared.locust.locust_runs import (
     run_locust,
 )
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 
 def test_argument_takes_precedence_over_its_environment_variable(server, user):

@@ -8,7 +8,7 @@ import pytest
 from shared.locust.locust_runs import in_one_and_two_processes, needs_locust
 from shared.locust.locust_site import wait_for_workers, wait_until
 
-pytestmark = needs_locust
+pytestmark = [pytest.mark.gate, needs_locust]
 
 # Each user makes 20 calls per second. It catches up after a delay.
 PACED = """

@@ -8,6 +8,8 @@ import subprocess
 import pytest
 from shared.servers.checked_scripts import SCRIPTS, SOURCES
 
+pytestmark = pytest.mark.gate
+
 SHARED = sorted(set(SOURCES.rglob("*.lua")) - set(SCRIPTS))
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
 

@@ -11,6 +11,8 @@ from shared.processes import programs
 import redislock
 from redislock.testing import allow_server
 
+pytestmark = pytest.mark.gate
+
 ISOLATE = ("-o", "redislock_isolate=true")
 with_and_without_isolation = pytest.mark.parametrize("mode", [(), ISOLATE], ids=["fixtures", "isolate"])
 

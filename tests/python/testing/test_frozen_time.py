@@ -8,7 +8,7 @@ from shared.processes import programs
 
 from redislock._base.clock import monotonic
 
-pytestmark = pytest.mark.ci
+pytestmark = [pytest.mark.gate, pytest.mark.ci]
 
 # Without a list of ignored modules, freezegun also stops the clock of `threading`.
 FREEZE = """

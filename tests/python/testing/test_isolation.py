@@ -6,6 +6,8 @@ import pytest
 from shared.examples.import_time_clients import CHANGE, TESTS_OF_THE_SHOP, block_of, warned_tests
 from shared.processes import programs
 
+pytestmark = pytest.mark.gate
+
 ISOLATE = ("-o", "redislock_isolate=true")
 ISOLATED = f"""{TESTS_OF_THE_SHOP}
 import os, subprocess, sys

@@ -7,6 +7,8 @@ from redislock._tools.servers.process import ServerError
 from redislock.testing._race import postgres as race_module
 from redislock.testing._race.postgres import RacePostgres
 
+pytestmark = pytest.mark.gate
+
 psycopg = pytest.importorskip("psycopg")
 
 VARIABLES = {

@@ -17,6 +17,8 @@ import redislock
 import redislock.asyncio
 from redislock import testing
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def client(server, user):

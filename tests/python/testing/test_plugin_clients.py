@@ -5,6 +5,8 @@ import redis
 
 from redislock import Client
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def run_beside_real_server(run_suite, start_server):

@@ -7,6 +7,8 @@ from shared.processes import programs
 
 import pytest_redislock
 
+pytestmark = pytest.mark.gate
+
 ASYNCIO_PLUGIN = ["-p", "pytest_asyncio.plugin", "-o", "asyncio_default_fixture_loop_scope=function"]
 
 

@@ -16,6 +16,8 @@ from shared.examples.import_time_clients import (
 )
 from shared.processes import programs
 
+pytestmark = pytest.mark.gate
+
 # --- the refusal
 
 
