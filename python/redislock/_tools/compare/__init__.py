@@ -1,1 +1,1 @@
-"""The command `compare`: its options, output and checks."""
+"""The command `compare`: its options, runs, checks and output."""
