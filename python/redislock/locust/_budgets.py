@@ -51,24 +51,18 @@ def name_first(budgets: Sequence[Budget]) -> str:
     return f"{budgets[0]} (and {len(budgets) - 1:,} more)" if len(budgets) > 1 else str(budgets[0])
 
 
-def name_members(budgets: Iterable[Any]) -> list[str]:
-    """Return the names of the accounts, stocks and quotas in these budgets, which can be tuples."""
-    names = []
-    for budget in budgets:
-        if type(budget) is str:
-            names.append(budget)
-        elif isinstance(budget, tuple):
-            names += name_members(budget)
-        elif isinstance(budget, BudgetName):
-            names.append(f"the {budget.kind} {budget.name}")
-        else:
-            names.append(str(enum_value(budget)))
-    return names
+def name_budget(budget: Any) -> str:
+    """Return the name of an account, a stock or a quota. That of a tuple keeps the order of its members."""
+    if isinstance(budget, tuple):
+        return " + ".join(map(name_budget, budget))
+    if isinstance(budget, BudgetName):
+        return f"the {budget.kind} {budget.name}"
+    return str(enum_value(budget))
 
 
 def qualify(key: str, budgets: Iterable[Any]) -> str:
     """Return a key together with its budgets, in any order. Other budgets can use the same key."""
-    return "\0".join([key, *sorted(name_members(budgets))])
+    return "\0".join([key, *sorted(map(name_budget, budgets))])
 
 
 def to_budget(argument: Any) -> Budget | None:
