@@ -549,6 +549,13 @@ def test_load_on_a_web_service(start, server):
         assert site.stop()[0] == 0
 
 
+@pytest.mark.ci
+def test_form_masks_the_constant_fields(start, browser):
+    browser.get(start(host=None, locustfile=LOCUSTFILES / "service.py").url)
+    (field,) = wait_until(lambda: browser.find_elements("name", "withdrawFields"))
+    assert field.get_attribute("type") == "password"
+
+
 def test_requests_from_other_sites_are_refused(start, blocking_client, user):
     def status(path, headers, body=b"user_count=1&spawn_rate=1&init_balance=1"):
         try:
