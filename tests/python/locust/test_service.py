@@ -276,6 +276,16 @@ def test_response_is_shown_without_secrets(wallet, path):
     assert not re.search("s3same|0pen|t0ps3cret", run.log + run.output)
 
 
+@pytest.mark.ci
+def test_secrets_without_long_words_are_hidden_in_each_encoding(wallet):
+    wallet.balance, wallet.code = lambda _: 1, 401
+    wallet.text = rb"wrong 12-34-56, s%C3%BC%C3%9F%2F1 or s\u00fc\u00df/1"
+    run = run_wallet(
+        wallet, "--withdraw-fields", '{"pin": "12-34-56", "password": "s\\u00fc\\u00df/1"}', code=1
+    )
+    assert run.check.endswith("401 wrong ***, *** or ***")
+
+
 def test_balance_that_has_not_moved_fails_and_names_possible_causes(wallet):
     wallet.balance = lambda _: 10_000
     assert re.fullmatch(r"lost \d+: .*not moved.* cache .* queue .*", run_wallet(wallet, code=1).check)
