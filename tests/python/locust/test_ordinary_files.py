@@ -49,11 +49,17 @@ class RampDown(LoadTestShape):
 """
 
 
+def expected_check(run):
+    """Locust can stop a user of CHECKOUT between its two tasks."""
+    reserved = 3 * (run.ok("reserve") - run.ok("confirm"))
+    return f"passed, but {reserved:,} stayed reserved on ann" if reserved else "passed"
+
+
 @in_one_and_two_processes
 def test_task_set_that_reserves_waits_and_confirms(server, user, processes):
     options = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user, "until": {"requests": 2000}}
     run = run_locust("--stop-timeout", "30", *processes, file=None, source=CHECKOUT, users=64, **options)
-    assert run.check == "passed"
+    assert run.check == expected_check(run)
     assert run.ok("confirm")
     assert run.ok("deposit") == 64
 
@@ -62,7 +68,7 @@ def test_task_set_that_reserves_waits_and_confirms(server, user, processes):
 def test_load_shape_that_removes_users(server, user, processes):
     variables = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user}
     run = run_locust(*processes, file=None, source=CHECKOUT + RAMP_DOWN, users=0, until=False, **variables)
-    assert run.check == "passed"
+    assert run.check == expected_check(run)
     assert run.ok("confirm")
 
 
