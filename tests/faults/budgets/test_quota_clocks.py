@@ -9,7 +9,7 @@ import redis
 from shared.timing.clocks import needs_shims
 
 import redislock
-from redislock._client import client as client_module
+from redislock._client import requests
 
 pytestmark = needs_shims
 
@@ -41,13 +41,13 @@ def test_request_for_another_period_gets_only_the_rest_of_the_timeout(
     client = connect(server_with_clock.url)
     quota = client.quota(user, 10, per="day")
     set_clock(10 * 86_400)
-    update_quotas = client_module.update_quotas
+    update_quotas = requests.update_quotas
 
     def update_slowly(*arguments):
         time.sleep(0.2)
         update_quotas(*arguments)
 
-    monkeypatch.setattr(client_module, "update_quotas", update_slowly)
+    monkeypatch.setattr(requests, "update_quotas", update_slowly)
     calls = {
         "move": lambda: client.move({quota: -1}, idempotency_key="id", timeout=0.2),
         "reserve": lambda: client.reserve(quota, 1, "id", timeout=0.2),
