@@ -65,8 +65,8 @@ def qualify(key: str, budgets: Iterable[Any]) -> str:
     return "\0".join([key, *sorted(map(name_budget, budgets))])
 
 
-def to_budget(argument: Any) -> Budget | None:
-    """Return the account or stock that a call names, or None for a quota."""
+def to_flow(argument: Any, cause: Cause = "payment") -> Flow | None:
+    """Return a flow of the account or stock that a call names, or None for a quota. `cause` is for stocks."""
     if isinstance(argument, BudgetName):
-        return Budget("stock", argument.name) if argument.kind == "stock" else None
-    return Budget("account", argument if type(argument) is str else str(enum_value(argument)))
+        return Flow("stock", argument.name, cause) if argument.kind == "stock" else None
+    return Flow("account", argument if type(argument) is str else str(enum_value(argument)), "payment")
