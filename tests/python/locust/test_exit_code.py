@@ -117,3 +117,20 @@ def test_other_calls_that_find_no_reservation_are_failures(run_task):
         self.client.cancel("ann", "unknown")
     """
     assert set(run_task(task, code=1).failures) == {"extend (missing)", "cancel (missing)"}
+
+
+STOP_AFTER_A_WITHDRAWAL = """
+from locust.exception import StopUser
+
+@events.request.add_listener
+def stop_user(name, **_):
+    if name == "withdraw_lua":
+        raise StopUser
+
+Buyer.on_stop = lambda self: gevent.spawn(self.environment.runner.quit)
+"""
+
+
+def test_withdrawal_has_succeeded_although_a_listener_stops_its_user(run_task):
+    run = run_task("self.client.withdraw_lua('ann', 3)", more=STOP_AFTER_A_WITHDRAWAL, users=1, until=False)
+    assert run.check == "passed"
