@@ -52,7 +52,7 @@ def server():
 
 
 def test_every_example_is_tested():
-    # test_concurrent_examples.py tests the gateway, and client/test_otel.py tests prometheus_metrics.py.
+    # test_concurrent_examples.py tests the gateway, test_otel.py tests prometheus_metrics.py, and
     # test_deploy_commands.py tests bank_app.py.
     others = {"demo_app.py", "fastapi_app.py", "metering_gateway.py", "prometheus_metrics.py"}
     # pages/test_order_recipes.py runs test_cart.py.
